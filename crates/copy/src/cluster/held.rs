@@ -12,8 +12,11 @@ use crate::model::{Bounds, Topic};
 /// Of the topics that a refusal names.
 const NAMED_MAX: usize = 20;
 /// The end of a refusal.
-pub(super) const ADVICE: &str = "exclude the topic, delete it there, or restore it under another name; if the \
+const ADVICE: &str = "exclude the topic, delete it there, or restore it under another name; if the \
     target is an old primary or a second standby, use `ottla migrate --failback DIR`";
+/// Precedes [`ADVICE`] if a resync would help.
+const RESYNC_ADVICE: &str = "if the source has recreated the topic, replace its copy with `ottla migrate --resync TOPIC`, \
+    which saves the old records; otherwise ";
 
 /// `bounds` are those of the target's partitions. The error says why the topic cannot be copied.
 pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>) -> Result<Held, String> {
@@ -57,13 +60,27 @@ pub(super) fn has_other_records(name: &str) -> String {
     format!("topic {name} has other records")
 }
 
+/// Whether this is an unfinished copy of an earlier topic of the same name and cluster.
+pub(super) fn is_outdated(topic: &Topic, copy: &DescribedCopy) -> bool {
+    let [ours, theirs] = [copy.origin.as_str(), &topic.origin].map(|origin| origin.rsplit_once('/'));
+    let is_recreated =
+        ours.zip(theirs).is_some_and(|(ours, theirs)| ours.0 == theirs.0 && ours.1 != theirs.1);
+    is_recreated && copy.closed && !copy.sealed && copy.note.is_empty()
+}
+
 /// The error for the topics that are in the way.
-pub(super) fn refusal(mut reasons: Vec<String>) -> Error {
+pub(super) fn refusal(mut reasons: Vec<String>, advises_resync: bool) -> Error {
     if reasons.len() > NAMED_MAX {
         let more = reasons.split_off(NAMED_MAX).len();
         reasons.push(format!("and {more} more"));
     }
-    Error::Refused(format!("on the target, {}: {ADVICE}", reasons.join("; ")))
+    let resync = if advises_resync { RESYNC_ADVICE } else { "" };
+    Error::Refused(format!("on the target, {}: {resync}{ADVICE}", reasons.join("; ")))
+}
+
+/// The text of a [`refusal`] up to its advice; `None` for any other text.
+pub(super) fn without_advice(text: &str) -> Option<&str> {
+    text.strip_suffix(ADVICE).map(|rest| rest.strip_suffix(RESYNC_ADVICE).unwrap_or(rest))
 }
 
 #[cfg(test)]
@@ -83,6 +100,18 @@ mod tests {
 
     fn closed() -> DescribedCopy {
         DescribedCopy { origin: "c/1".into(), closed: true, ..DescribedCopy::default() }
+    }
+
+    #[test]
+    fn a_resync_is_advised_only_for_an_unfinished_copy_from_the_same_cluster() {
+        let topic = Topic { origin: "c/1".into(), ..Topic::default() };
+        let cases = [("c/2", true, true), ("c/2", false, false), ("c/1", true, false), ("d/2", true, false)];
+        for (origin, closed, is_advised) in cases {
+            let copy = DescribedCopy { origin: origin.into(), closed, ..DescribedCopy::default() };
+            let text = refusal(vec!["why".to_owned()], is_outdated(&topic, &copy)).to_string();
+            assert_eq!(text.contains("--resync"), is_advised, "{origin}, {closed}");
+            assert_eq!(without_advice(&text), Some("on the target, why: "));
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::brokers::{KnownTopic, Log};
 use super::copies::{self, Action, is_opened};
 use super::durability::{self, ReplicaWatch};
-use super::held::{has_other_records, held, refusal};
+use super::held::{has_other_records, held, is_outdated, refusal};
 use super::opening::{Fork, Opening};
 use super::pending::PendingOffsets;
 use super::positions::PositionWriter;
@@ -152,7 +152,7 @@ impl ClusterSink {
     async fn examine(&self, catalog: &Catalog, found: &[Found<'_>]) -> Result<Vec<Held>, Error> {
         let there: Vec<_> = found.iter().map(|found| found.there).collect();
         let bounds = self.target.brokers.bounds(&there).await?;
-        judge(catalog, found, bounds)
+        judge(catalog, found, bounds, self.is_migration)
     }
 
     /// Claims the topics that are neither open nor this run's. Returns those that clients could write to until now.
@@ -203,12 +203,12 @@ impl ClusterSink {
         let written: Vec<_> = closed_now.iter().filter(is_written).map(|it| has_other_records(it)).collect();
         if !written.is_empty() {
             self.release(&closed_now).await?;
-            return Err(refusal(written));
+            return Err(refusal(written, false));
         }
         let opened: Vec<_> = opened.into_iter().map(|(topic, _)| topic).collect();
         bounds.extend(opened.iter().map(|topic| topic.name).zip(self.target.brokers.bounds(&opened).await?));
         let bounds = found.iter().map(|found| bounds.remove(found.there.name).unwrap_or_default());
-        judge(catalog, found, bounds.collect())
+        judge(catalog, found, bounds.collect(), self.is_migration)
     }
 
     async fn release(&self, names: &[&str]) -> Result<(), Error> {
@@ -444,7 +444,13 @@ fn unfinished<'a>(catalog: &'a Catalog, held: &[Held]) -> Vec<&'a Topic> {
 }
 
 /// What is held of each topic of the catalog, if those that were found have these bounds.
-fn judge(catalog: &Catalog, found: &[Found<'_>], bounds: Vec<Vec<Bounds>>) -> Result<Vec<Held>, Error> {
+fn judge(
+    catalog: &Catalog,
+    found: &[Found<'_>],
+    bounds: Vec<Vec<Bounds>>,
+    is_migration: bool,
+) -> Result<Vec<Held>, Error> {
+    let advises_resync = is_migration && found.iter().any(|found| is_outdated(found.topic, &found.copy));
     let mut found = found.iter().zip(bounds).peekable();
     let (mut all, mut reasons) = (Vec::new(), Vec::new());
     for topic in &catalog.topics {
@@ -457,5 +463,5 @@ fn judge(catalog: &Catalog, found: &[Found<'_>], bounds: Vec<Vec<Bounds>>) -> Re
             Err(reason) => reasons.push(reason),
         }
     }
-    if reasons.is_empty() { Ok(all) } else { Err(refusal(reasons)) }
+    if reasons.is_empty() { Ok(all) } else { Err(refusal(reasons, advises_resync)) }
 }

@@ -58,8 +58,9 @@ pub(crate) async fn of_live(
         } else if asked.duration_since(began) >= wait_max {
             return Err(Error::Refused(format!(
                 "transactions on the source are still open after {wait_max:?} ({}): let their producers end them, wait longer \
-                 with --wait, or abort one that hangs with `kafka-transactions.sh abort`. Do not abort the transaction of a \
-                 Flink job: it commits it after its restart, and would lose those records. The next run resumes the copy",
+                 with --wait, or abort one that hangs on the source with `ottla transaction abort` or \
+                 `kafka-transactions.sh abort`. Do not abort the transaction of a Flink job: it commits it after its \
+                 restart, and would lose those records. The next run resumes the copy",
                 name(&plan.undecided)
             )));
         } else if !is_told && began.elapsed() >= SILENCE_MAX {

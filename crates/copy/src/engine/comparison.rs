@@ -1,6 +1,6 @@
 //! Checks that the sink has the source's records. Either may have lost some to retention and compaction since they were copied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Buf;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -25,7 +25,7 @@ pub(super) struct Stretch<'a> {
 /// The records of a compacted log that one side lacks, and that nothing has replaced so far.
 struct Unmatched {
     copy_lacks: Lacking,
-    /// `None` if the source may have replaced records with later ones that are not copied yet.
+    /// `None` unless deleted keys are looked for.
     source_lacks: Option<Lacking>,
 }
 
@@ -43,30 +43,52 @@ impl Unmatched {
     fn is_settled(&self) -> bool {
         self.copy_lacks.is_settled() && self.source_lacks.as_ref().is_none_or(Lacking::is_settled)
     }
-
-    /// The first offset that the copy lacks, and the first that the source lacks.
-    fn first_offsets(&self) -> (Option<i64>, Option<i64>) {
-        (self.copy_lacks.first_offset(), self.source_lacks.as_ref().and_then(Lacking::first_offset))
-    }
 }
 
-/// `is_caught_up` says that the source is no longer written, and that all of it has been copied.
+/// With `finds_deleted_keys`, a compacted copy also differs if it has a record that the source has removed and not replaced.
 pub(super) async fn compare(
     link: &Link<'_>,
     stretches: &[Stretch<'_>],
-    is_caught_up: bool,
+    finds_deleted_keys: bool,
 ) -> Result<(), Error> {
-    stream::iter(stretches)
-        .map(Ok)
-        .try_for_each_concurrent(PARTITIONS_AT_ONCE, |stretch| compare_one(link, stretch, is_caught_up))
-        .await
+    let mut deleted: Vec<_> = stream::iter(stretches)
+        .map(async |stretch| {
+            let offset = compare_one(link, stretch, finds_deleted_keys).await?;
+            Ok::<_, Error>(offset.map(|offset| (stretch.partition, offset)))
+        })
+        .buffer_unordered(PARTITIONS_AT_ONCE)
+        .try_filter_map(async |found| Ok(found))
+        .try_collect()
+        .await?;
+    deleted.sort_by_key(|&(partition, offset)| (&partition.topic.name, partition.index, offset));
+    let Some((partition, offset)) = deleted.first() else { return Ok(()) };
+    let topics = BTreeSet::from_iter(deleted.iter().map(|(partition, _)| partition.topic.name.as_str()));
+    let names = Vec::from_iter(topics.iter().copied()).join(", ");
+    // A resync would keep these copies, unless a mirror has noticed the pause.
+    let rest = match topics.len() {
+        1 => format!(
+            ": if the key was deleted on purpose, delete topic {names} on the target and copy it again; to keep the record"
+        ),
+        count => format!(
+            ", and {count} topics have such records: if the keys were deleted on purpose, delete topics {names} on the \
+             target and copy them again; to keep the records"
+        ),
+    };
+    Err(Error::Differs(format!(
+        "the copy of {partition} has a record at offset {offset} whose key the source no longer has{rest}, add --quick"
+    )))
 }
 
-async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>, is_caught_up: bool) -> Result<(), Error> {
+/// Returns the offset of the first record whose key the source has deleted. Any other difference is an error.
+async fn compare_one(
+    link: &Link<'_>,
+    stretch: &Stretch<'_>,
+    finds_deleted_keys: bool,
+) -> Result<Option<i64>, Error> {
     let &Stretch { partition, log, until, .. } = stretch;
     let mut unmatched = partition.topic.is_compacted().then(|| Unmatched {
         copy_lacks: Lacking::default(),
-        source_lacks: is_caught_up.then(Lacking::default),
+        source_lacks: finds_deleted_keys.then(Lacking::default),
     });
     let mut difference = find_difference(link, stretch, unmatched.as_mut()).await?;
     if difference.is_none() && unmatched.as_ref().is_some_and(|it| !it.is_settled()) {
@@ -74,22 +96,45 @@ async fn compare_one(link: &Link<'_>, stretch: &Stretch<'_>, is_caught_up: bool)
         let rest = Stretch { partition, log, from: until, until: log.end.get() };
         difference = find_difference(link, &rest, unmatched.as_mut()).await?;
     }
-    let what = match (difference, unmatched.as_ref().map(Unmatched::first_offsets).unwrap_or_default()) {
+    let what = match (difference, unmatched.as_ref().and_then(|it| it.copy_lacks.first_offset())) {
         (Some(offset), _) => format!("differs from the source at offset {offset}"),
-        (None, (Some(offset), _)) => {
+        (None, Some(offset)) => {
             format!("lacks the source's record at offset {offset}, which no later one replaces")
         }
-        // A resync would keep this copy, unless a mirror has noticed the pause.
-        (None, (None, Some(offset))) => {
-            return Err(Error::Differs(format!(
-                "the copy of {partition} has a record at offset {offset} whose key the source no longer has: if the key was \
-                 deleted on purpose, delete topic {} on the target and copy it again; to keep the record, add --quick",
-                partition.topic.name
-            )));
+        (None, None) => {
+            let Some(source_lacks) = unmatched.and_then(|it| it.source_lacks) else { return Ok(None) };
+            return first_deleted_key(link, partition, log.end.get(), source_lacks).await;
         }
-        (None, (None, None)) => return Ok(()),
     };
     Err(differs(link.sink, partition, &what))
+}
+
+/// A source that is still written may have replaced the records that it lacks with ones beyond the end of the copy.
+async fn first_deleted_key(
+    link: &Link<'_>,
+    partition: Partition<'_>,
+    copy_end: i64,
+    mut source_lacks: Lacking,
+) -> Result<Option<i64>, Error> {
+    if source_lacks.is_settled() {
+        return Ok(None);
+    }
+    // This end is read after the comparison, so whatever made the cleaner remove those records lies below it.
+    let end = partition.of(&link.source.bounds(std::slice::from_ref(partition.topic)).await?).end;
+    let mut at = copy_end;
+    while at < end && !source_lacks.is_settled() {
+        let run = link.read(partition, at, end).await?;
+        for batch in between(&run.batches, at, i64::MAX).0 {
+            source_lacks.pass(&batch).map_err(|error| {
+                let offset = batch.header().base_offset.0;
+                Error::Corrupt(format!(
+                    "the source's batch at offset {offset} of {partition} is damaged: {error}"
+                ))
+            })?;
+        }
+        at = run.next;
+    }
+    Ok(source_lacks.first_offset())
 }
 
 /// Describes the unexpired records that the source has below the start of the copy, as after a restored disk has undone a purge.

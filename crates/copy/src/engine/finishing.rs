@@ -206,7 +206,8 @@ async fn copy_and_compare(
         }
     }
     link.meter.begin(Stage::Comparing, stretches.iter().map(|all| all.log.work(all.from, all.until)).sum());
-    compare(link, &stretches, ledger.mode == Mode::Finish).await
+    // Only a running source has a cleaner.
+    compare(link, &stretches, link.source.cuts().is_none()).await
 }
 
 async fn copy(link: &Link<'_>, jobs: &[Job<'_>]) -> Result<(), Error> {

@@ -25,7 +25,7 @@ impl ClusterSink {
         {
             self.suspects_loss.set(review.suspects_loss);
         }
-        match text.strip_suffix(held::ADVICE).filter(|_| self.suspects_loss.get()) {
+        match held::without_advice(text).filter(|_| self.suspects_loss.get()) {
             Some(reasons) => Error::Refused(format!(
                 "{reasons}all copied topics have disappeared from the source, so {KEEP_COPY}; if it has, fail \
                  over with `ottla migrate --promote`; if not, exclude the topic, or delete it on the target"

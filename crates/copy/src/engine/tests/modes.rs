@@ -261,20 +261,59 @@ async fn a_gap_after_a_pause_beyond_delete_retention_is_remembered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_with_a_key_that_the_source_has_deleted_is_not_finished() {
-    for is_replaced in [true, false] {
+async fn a_copy_with_a_key_that_the_source_has_deleted_is_not_opened() {
+    for (mode, is_replaced) in [Mode::Finish, Mode::Once].into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
         let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Keyed(1), Keyed(2)])])]) };
         let stored = followed(&source).await;
         edit(&source, 0, |log| {
             let [later, _] = [Keyed(1), Keyed(3)].map(|entry| log.push(entry, 0));
             log.batches.retain(|offset, _| *offset != 0 && (is_replaced || *offset != later));
         });
-        let error = copy(&source, &stored, Mode::Finish).await.err().map(|error| error.to_string());
+        let error = copy(&source, &stored, mode).await.err().map(|error| error.to_string());
         let names_record = error
             .map(|it| it.contains("offset 0 whose key the source no longer has: if the key was deleted"));
         assert_eq!(names_record, (!is_replaced).then_some(true));
         assert_eq!(stored.borrow().opened.contains_key("a"), is_replaced);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_the_source_replaces_during_a_copy_does_not_count_as_deleted() {
+    let mut beyond_cut_count = 0;
+    for replaced_at in 1..40 {
+        let source = MemorySource { is_compacted: true, ..source(&[("a", &[log(&[Keyed(1), Keyed(2)])])]) };
+        let stored = followed(&source).await;
+        let mut looks = 0;
+        *source.step.borrow_mut() = Some(Box::new(move |all| {
+            looks += 1;
+            if looks == replaced_at {
+                let log = &mut all.get_mut("a").unwrap()[0];
+                log.push(Keyed(1), 0);
+                log.batches.remove(&0);
+            }
+        }));
+        copy(&source, &stored, Mode::Once).await.unwrap();
+        beyond_cut_count += usize::from(stored.borrow().logs["a"][0].end < source.logs.borrow()["a"][0].end);
+    }
+    assert!(beyond_cut_count > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_topics_with_deleted_keys_are_named() {
+    let logs = vec![log(&[Keyed(1), Keyed(2)]); 2];
+    let source = MemorySource { is_compacted: true, ..source(&[("a", &logs), ("b", &logs), ("c", &logs)]) };
+    let stored = followed(&source).await;
+    for name in ["a", "c"] {
+        for log in source.logs.borrow_mut().get_mut(name).unwrap() {
+            log.batches.remove(&0);
+        }
+    }
+    let error = copy(&source, &stored, Mode::Finish).await.unwrap_err().to_string();
+    assert!(
+        error.contains("a-0 has a record at offset 0") && error.contains("delete topics a, c on"),
+        "{error}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -360,6 +399,7 @@ async fn an_open_transaction_is_named_and_waited_for() {
     let (stored, heard, began) = (RefCell::default(), Heard::default(), Instant::now());
     let error = run(&source, &sink(&stored), Mode::Once, &options(), &heard).await.unwrap_err().to_string();
     assert!(error.contains("producer 7 in a-0 from offset 2") && error.contains("--wait"), "{error}");
+    assert!(error.contains("`ottla transaction abort`"), "{error}");
     assert_eq!(began.elapsed().as_secs(), 60);
     assert_eq!(
         heard.notes.borrow().iter().filter(|note| note.problem.contains("producer 7 in a-0")).count(),

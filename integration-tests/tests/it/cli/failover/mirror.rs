@@ -34,6 +34,8 @@ fn a_reused_name_is_mirrored_only_after_a_resync_or_pruning() {
 
     let resync =
         format!("migrate --from {} --save-to {} --resync", primary.bootstrap(), saved.path().display());
+    let finish = format!("migrate --from {} --topic t --finish", primary.bootstrap());
+    assert_fails(&standby, &finish, 5, "`ottla migrate --resync TOPIC`");
     assert_fails(&standby, &format!("{resync} t"), 2, "--yes");
     assert_fails(&standby, &format!("{resync} t --resync typo --yes"), 3, "no topic typo");
     assert_fails(&standby, &format!("{resync} gone --yes"), 3, "its copy is kept");
