@@ -72,6 +72,15 @@ impl Selection {
     }
 }
 
+/// What a pass over partitions is for.
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Verify,
+    /// Verifies before a claim, and prints no rows of JSON: the pass after the claim has one for each partition.
+    Preview,
+    Repair,
+}
+
 /// What a pass over partitions has found.
 #[derive(Default)]
 struct Findings {
@@ -102,7 +111,7 @@ pub async fn run(command: TierCommand, session: &mut Session) -> Result<ExitCode
 
 async fn verify(bucket: &TierBucket, selection: &Selection, session: &mut Session) -> Result<bool> {
     let partitions = partitions(&session.admin(), bucket, &selection.topic).await?;
-    let found = pass(&partitions, selection.check(), false, session).await?;
+    let found = pass(&partitions, selection.check(), Purpose::Verify, session).await?;
     let (mut problems, gaps) = health::storage_problems(&session.admin()).await;
     gaps.iter().for_each(|gap| remark(&format!("incomplete: {gap}")));
     problems.retain(|problem| problem.kind == broker_problem::BUCKET);
@@ -131,7 +140,7 @@ async fn repair(
         bail!(Denied(format!("nothing was repaired: {problem}")));
     }
     let partitions = partitions(&session.admin(), bucket, &selection.topic).await?;
-    let found = pass(&partitions, selection.check(), false, session).await?;
+    let found = pass(&partitions, selection.check(), Purpose::Verify, session).await?;
     if found.repairable.is_empty() {
         say(
             session,
@@ -147,7 +156,7 @@ async fn repair(
         &format!("Repair {} in {}?", counted(found.repairable.len(), "partition"), bucket.location),
         is_agreed,
     )?;
-    let repaired = pass(&found.repairable, selection.check(), true, session).await?;
+    let repaired = pass(&found.repairable, selection.check(), Purpose::Repair, session).await?;
     Ok(!found.has_lasting_flaw && !repaired.has_lasting_flaw)
 }
 
@@ -155,7 +164,7 @@ async fn claim(bucket: &TierBucket, broker: i32, is_agreed: bool, session: &mut 
     let (admin, location) = (session.admin(), &bucket.location);
     say(session, bucket.problem.as_deref().unwrap_or("no other owner of the bucket is known"))?;
     let partitions = partitions(&admin, bucket, &[]).await?;
-    pass(&partitions, TierCheck::Listing, false, session).await?;
+    pass(&partitions, TierCheck::Listing, Purpose::Preview, session).await?;
     say(
         session,
         &format!(
@@ -179,7 +188,7 @@ async fn claim(bucket: &TierBucket, broker: i32, is_agreed: bool, session: &mut 
         format!("claimed {location} (claim {claims}); waiting for the leaders to rebuild their manifests");
     session.out.done(&json!({"location": location, "result": "claimed", "claim": claims}), &sentence)?;
     session.out.flush()?;
-    let repaired = pass(&partitions, TierCheck::Listing, true, session).await?;
+    let repaired = pass(&partitions, TierCheck::Listing, Purpose::Repair, session).await?;
     if repaired.other_files > 0 {
         let restore = format!(
             "ottla restore {} --before-claim {claims} --topic NAME --rename NAME=NEW",
@@ -218,14 +227,14 @@ async fn partitions(admin: &Admin, bucket: &TierBucket, texts: &[String]) -> Res
 async fn pass(
     partitions: &[TopicPartition],
     check: TierCheck,
-    repairs: bool,
+    purpose: Purpose,
     session: &mut Session,
 ) -> Result<Findings> {
     let (admin, mut found) = (session.admin(), Findings::default());
     let ask = async |place| {
         (
             place,
-            if repairs {
+            if purpose == Purpose::Repair {
                 admin.repair_tier(place, check).await
             } else {
                 admin.verify_tier(place, check).await
@@ -236,7 +245,7 @@ async fn pass(
     while let Some((place, answer)) = answers.next().await {
         match answer {
             Ok(report) => {
-                print(place, &report, repairs, session)?;
+                print(place, &report, purpose, session)?;
                 found.objects += report.objects;
                 found.other_files += report.other_files;
                 found.has_lasting_flaw |= report.flaws.iter().any(|flaw| !flaw.is_repairable);
@@ -247,7 +256,11 @@ async fn pass(
             Err(error) => {
                 found.has_lasting_flaw = true;
                 let row = json!({"topic": place.topic.as_str(), "partition": place.partition, "error": error.to_string()});
-                session.out.done(&row, &format!("{place}: {error}"))?;
+                let sentence = format!("{place}: {error}");
+                match purpose {
+                    Purpose::Preview => say(session, &sentence)?,
+                    Purpose::Verify | Purpose::Repair => session.out.done(&row, &sentence)?,
+                }
             }
         }
         session.out.flush()?;
@@ -255,19 +268,15 @@ async fn pass(
     Ok(found)
 }
 
-fn print(
-    place: &TopicPartition,
-    report: &TierReport,
-    is_repaired: bool,
-    session: &mut Session,
-) -> Result<()> {
+fn print(place: &TopicPartition, report: &TierReport, purpose: Purpose, session: &mut Session) -> Result<()> {
     let TierReport { objects, bytes, other_files, flaws, .. } = report;
+    let is_repaired = purpose == Purpose::Repair;
     let state = |is_repairable| match (is_repairable, is_repaired) {
         (true, true) => "repaired",
         (true, false) => "repairable",
         (false, _) => "not repairable",
     };
-    if session.out.is_json() {
+    if session.out.is_json() && purpose != Purpose::Preview {
         let flaws: Vec<_> =
             flaws.iter().map(|flaw| json!({"text": flaw.text, "state": state(flaw.is_repairable)})).collect();
         return Ok(session.out.json(&json!({

@@ -60,20 +60,46 @@ impl<S: Store> Shelf<S> {
         self.topics.keys().cloned().collect()
     }
 
-    /// Hides what was written from a claim on. The number is checked only if the owner mark can be read, which a restore does not need.
+    /// Hides what was written from a claim on. Fails for a claim that was never made, which would hide nothing.
     pub(super) async fn rewind(&mut self, claim: i64) -> Result<(), Error> {
-        if let Ok(Some(mark)) = OwnerMark::read(&self.store, &self.cluster_id).await
-            && claim > mark.claims
-        {
-            return Err(Error::NotFound(match mark.claims {
-                0 => format!("{} has never been claimed: omit --before-claim", self.place),
-                last => {
-                    format!("{} has no claim {claim}: the number of its last claim is {last}", self.place)
-                }
-            }));
+        let place = &self.place;
+        let refusal = match OwnerMark::read(&self.store, &self.cluster_id).await {
+            Ok(Some(mark)) if claim <= mark.claims => None,
+            Ok(Some(mark)) if mark.claims == 0 => {
+                Some(format!("{place} has never been claimed: omit --before-claim"))
+            }
+            Ok(Some(mark)) => {
+                Some(format!("{place} has no claim {claim}: the number of its last claim is {}", mark.claims))
+            }
+            // A restore does not need the mark, which is outside the directory of a topic.
+            Ok(None) | Err(_) => (!self.is_changed_by(claim).await?).then(|| {
+                format!(
+                    "{place} has no files from claim {claim} or a later one: check the number, or omit --before-claim to \
+                     restore the newest records"
+                )
+            }),
+        };
+        if let Some(refusal) = refusal {
+            return Err(Error::NotFound(refusal));
         }
         self.store.before_claim = Some(claim);
         Ok(())
+    }
+
+    /// Whether a partition had another history before this claim than it has now.
+    async fn is_changed_by(&self, claim: i64) -> Result<bool, Error> {
+        for (topic, _) in self.topics.values().flatten() {
+            for index in self.partitions(topic).await? {
+                let directory = topic.partition(index).directory();
+                let names = self.store.store.files(self.store.name(&directory)).await.map_err(failed)?;
+                let [now, before] = [None, Some(claim)].map(|claim| Lineage::newest(&names, claim));
+                let mut stamps = names.iter().filter_map(|name| Stamp::of_file(name));
+                if stamps.any(|stamp| now.contains(stamp) != before.contains(stamp)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// They are not found from the directory of one topic.

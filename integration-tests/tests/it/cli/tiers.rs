@@ -137,11 +137,26 @@ fn restored_disks_keep_their_records_and_claim_the_bucket_beside_the_other_histo
     let mistyped = run(&target, &["restore", &place, "--before-claim", "2", "--rename", "t=u"]);
     assert_eq!(mistyped.status.code(), Some(3));
     assert!(text(&mistyped.stderr).contains("the number of its last claim is 1"));
+    // The owner mark is outside the topic's directory.
+    let mut find = std::process::Command::new("find");
+    let claim_file = find.arg(work.path().join("bucket")).args(["-name", "claim-1.*"]).output();
+    let claim_file = text(&claim_file.expect("find is there").stdout);
+    let of_topic = claim_file.rsplitn(3, '/').last().expect("TOPIC/PARTITION/FILE");
+    let mistyped = run(&target, &["restore", of_topic, "--before-claim", "2", "--rename", "t=v"]);
+    assert_eq!(mistyped.status.code(), Some(3), "{}", text(&mistyped.stderr));
+    assert!(text(&mistyped.stderr).contains("no files from claim 2"), "{}", text(&mistyped.stderr));
+    said(&target, &["restore", of_topic, "--before-claim", "1", "--rename", "t=v"]);
+    assert_eq!(said(&target, &["consume", "v"]), "shared\nother\nother\n");
     let repeated = said(&restored, &["tier", "claim", "--yes"]);
     assert!(repeated.contains("(claim 2)") && repeated.contains("If an earlier claim"), "{repeated}");
     said(&target, &["restore", &place, "--before-claim", "1", "--rename", "t=u"]);
     assert_eq!(
         ["t", "u"].map(|topic| said(&target, &["consume", topic])),
         ["shared\nown\n", "shared\nother\nother\n"]
+    );
+    let claimed = rows(&restored, &["tier", "claim", "--yes"]);
+    assert!(
+        matches!(&claimed[..], [claim, row] if claim["claim"] == 3 && row["topic"] == "t"),
+        "{claimed:?}"
     );
 }
