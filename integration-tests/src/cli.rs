@@ -93,6 +93,13 @@ pub fn lines_of(pipe: Option<impl Read + Send + 'static>) -> mpsc::Receiver<Stri
     lines
 }
 
+/// Adds the standard error output of a process to the test's output, which is shown only if the test fails. An inherited
+/// stream would bypass that.
+pub fn capture_errors(child: &mut Child) {
+    let pipe = BufReader::new(child.stderr.take().expect("piped"));
+    std::thread::spawn(move || pipe.lines().map_while(Result::ok).for_each(|line| eprintln!("{line}")));
+}
+
 /// Waits for a process to end, and returns its exit code.
 pub fn end_of(child: &mut Child) -> Option<i32> {
     wait_until(TIMEOUT, "its end", || child.try_wait().expect("a child")).code()
@@ -133,7 +140,9 @@ pub struct Mirror(pub Child);
 impl Mirror {
     pub fn start(source: &impl ClusterAddress, target: &impl ClusterAddress, more: &[&str]) -> Self {
         let mut command = command(target, &["migrate", "--from", &source.addresses(), "--follow"]);
-        Self(command.args(more).stdout(Stdio::null()).stderr(Stdio::inherit()).spawn().expect("ottla starts"))
+        let mut child = command.args(more).stdout(Stdio::null()).spawn().expect("ottla starts");
+        capture_errors(&mut child);
+        Self(child)
     }
 }
 

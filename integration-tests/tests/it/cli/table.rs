@@ -17,7 +17,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::Receiver;
 
 use ottla_integration_tests::cli::{
-    ClusterAddress, TIMEOUT, command, end_of, interrupt, lines_of, rows, run, said_with, spawn, text,
+    ClusterAddress, TIMEOUT, capture_errors, command, end_of, interrupt, lines_of, rows, run, said_with,
+    spawn, text,
 };
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until, work_directory};
 use ottla_test_support::InTime as _;
@@ -113,8 +114,8 @@ struct Writer {
 
 impl Writer {
     fn start(command: &mut Command) -> Writer {
-        let mut child =
-            command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("ottla starts");
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("ottla starts");
+        capture_errors(&mut child);
         Writer { events: lines_of(child.stdout.take()), child }
     }
 

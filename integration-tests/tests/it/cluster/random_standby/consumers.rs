@@ -3,7 +3,7 @@
 use std::process::Child;
 use std::sync::mpsc::Receiver;
 
-use ottla_integration_tests::cli::{command, end_of, interrupt, lines_of};
+use ottla_integration_tests::cli::{capture_errors, command, end_of, interrupt, lines_of};
 
 use super::*;
 
@@ -18,7 +18,8 @@ impl Consumers {
     pub(super) fn start(&mut self, primary: &Cluster) {
         self.stop();
         let mut consume = command(primary, &words("consume steady --group readers"));
-        let mut child = consume.stderr(std::process::Stdio::inherit()).spawn().expect("ottla starts");
+        let mut child = consume.spawn().expect("ottla starts");
+        capture_errors(&mut child);
         let lines = lines_of(child.stdout.take());
         self.running = Some((child, lines));
     }
