@@ -19,6 +19,7 @@ use crate::failure::{NotFound, Unavailable, did_you_mean};
 use crate::output::{Column, remark};
 use crate::session::Session;
 use change::alter;
+pub use change::are_in_effect;
 pub use losses::confirm_losses;
 
 /// Arguments of `config`.

@@ -197,9 +197,13 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
     if let Some(hint) = hint {
         hint.abort();
     }
+    let unavailable = printer.unavailable.take();
     // The notes also apply to the records that were printed before an error.
     let ended = printer.end(read.is_ok());
     let (is_interrupted, is_incomplete) = (read?, ended?);
+    if let Some(unavailable) = unavailable {
+        bail!(unavailable);
+    }
     if is_interrupted && !args.is_endless() {
         return Ok(interrupted("the requested range was not read to its end"));
     }

@@ -9,7 +9,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ottla_admin::names::nearest_subject;
+use ottla_admin::lookups::PATIENCE;
+use ottla_admin::names::{nearest, nearest_subject};
 use ottla_admin::schemas::{Compatibility, LEVELS, Registered, Registry, RegistryError, Verdict};
 use serde_json::json;
 
@@ -189,6 +190,14 @@ impl SchemaCommand {
 async fn register(file: &FileArgs, registry: &Registry, out: &mut OutputWriter) -> Result<()> {
     let (subject, source) = (&file.subject, file.source(registry).await?);
     let Registered { id, version, is_new } = registry.register(subject, &source, file.normalize).await?;
+    // Under a misspelled subject, the schema has passed no compatibility check.
+    if is_new
+        && version == 1
+        && let Ok(Ok(subjects)) = tokio::time::timeout(PATIENCE, registry.subjects(false)).await
+        && let Some(meant) = nearest(subject, subjects.iter().map(String::as_str))
+    {
+        remark(&format!("warning: subject {subject} is new{}", did_you_mean(Some(&meant))));
+    }
     let result = if is_new { "registered" } else { "unchanged" };
     let row = json!({"subject": subject, "version": version, "id": id, "type": source.kind.name(), "result": result});
     Ok(out.done(&row, &format!("subject {subject}: {result}, version {version}, id {id}"))?)

@@ -42,12 +42,14 @@ pub(super) async fn alter(
     let changes: Vec<_> = changes.collect();
     confirm_losses(&admin, resource, &changes, is_agreed).await?;
     admin.alter_configs(resource, &changes).await?;
+    let is_changed = before.as_ref().is_none_or(|before| !are_in_effect(&changes, before));
     let after = if before.is_some() { describe().await } else { None };
     let (before, after) = (before.unwrap_or_default(), after.unwrap_or_default());
     let changes: Vec<_> =
         wanted.iter().map(|(key, value)| Change::of(key, value.as_deref(), &before, &after)).collect();
-    let row = json!({"resource": resource.to_string(), "result": "altered", "changes": changes});
-    session.out.done(&row, &format!("{resource}: altered"))?;
+    // Scripts rely on `result` being the same after every success.
+    let row = json!({"resource": resource.to_string(), "result": "altered", "is_changed": is_changed, "changes": changes});
+    session.out.done(&row, &format!("{resource}: {}", if is_changed { "altered" } else { "unchanged" }))?;
     for change in &changes {
         session.out.line(&format!("  {}", change.text()))?;
     }
@@ -55,6 +57,16 @@ pub(super) async fn alter(
         remark(&format!("warning: {warning}"));
     }
     Ok(())
+}
+
+/// Whether a resource with these settings already has all the changes. The value of a secret is unknown, so it never matches.
+pub fn are_in_effect(changes: &[ConfigChange], entries: &[ConfigEntry]) -> bool {
+    let own = |key: &str| entries.iter().find(|entry| entry.key == key && entry.is_set_here);
+    changes.iter().all(|change| match change {
+        ConfigChange::Set(key, value) => own(key).is_some_and(|entry| entry.value.as_ref() == Some(value)),
+        ConfigChange::Reset(key) => own(key).is_none(),
+        ConfigChange::Append(..) | ConfigChange::Subtract(..) => false,
+    })
 }
 
 impl<'a> Change<'a> {

@@ -8,7 +8,7 @@ use ottla_client_sdk::{Client, Isolation, Position, TopicPartition};
 use ottla_protocol::text::counted;
 use tokio::time::Instant;
 
-use crate::output::remark;
+use crate::failure::Unavailable;
 
 /// Measures the time since the last record, without the time in which a quota has throttled the client.
 pub(super) struct IdleTimer {
@@ -30,10 +30,10 @@ impl IdleTimer {
     }
 }
 
-/// Warns of partitions whose leader is missing or does not respond. A consumer reports those only after its timeout.
-pub(super) async fn warn_of_unavailable(client: &Client, places: Vec<TopicPartition>) {
+/// Fails if a partition's leader is missing or does not respond. A consumer reports that only after its timeout.
+pub(super) async fn check_available(client: &Client, places: Vec<TopicPartition>) -> Result<(), Unavailable> {
     if places.is_empty() {
-        return;
+        return Ok(());
     }
     let mut topics = Vec::from_iter(places.iter().map(|place| place.topic.clone()));
     topics.dedup();
@@ -43,19 +43,19 @@ pub(super) async fn warn_of_unavailable(client: &Client, places: Vec<TopicPartit
         Ok(find_offsets_once(client, &wanted, Isolation::Uncommitted).await)
     };
     let Some(found) = briefly(PATIENCE, lookup).await else {
-        return remark(
-            "warning: --idle-exit expired while a broker did not respond, so records may be missing",
-        );
+        return Err(Unavailable(
+            "--idle-exit expired while a broker did not respond, so records may be missing".to_owned(),
+        ));
     };
     let mut failed = found.into_iter().filter_map(|(place, found)| Some((place, found.err()?)));
-    let Some((place, error)) = failed.next() else { return };
+    let Some((place, error)) = failed.next() else { return Ok(()) };
     let others = match failed.count() {
         0 => String::new(),
         count => format!(" and {}", counted(count, "more partition")),
     };
-    remark(&format!(
-        "warning: --idle-exit expired while {place}{others} could not be read, so records may be missing: {error}"
-    ));
+    Err(Unavailable(format!(
+        "--idle-exit expired while {place}{others} could not be read, so records may be missing: {error}"
+    )))
 }
 
 #[cfg(test)]

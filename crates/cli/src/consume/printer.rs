@@ -11,9 +11,10 @@ use tokio::time::Instant;
 
 use super::decoding::{self, Decoding};
 use super::fields::FieldWriter;
-use super::idle::{IdleTimer, warn_of_unavailable};
+use super::idle::{IdleTimer, check_available};
 use super::latest::Latest;
 use super::{ConsumeArgs, Format, LOOK_EVERY};
+use crate::failure::Unavailable;
 use crate::output::{OutputWriter, remark};
 use crate::progress::Progress;
 use crate::search;
@@ -26,6 +27,8 @@ pub(super) struct RecordPrinter<'a> {
     pub order: OrderCheck,
     /// Number of records that `--count` still allows.
     pub remaining: Option<u64>,
+    /// Why `--idle-exit` may have expired although there are more records. The command fails after it has completed its work.
+    pub unavailable: Option<Unavailable>,
     format: Format,
     fields: Option<FieldWriter>,
     decoder: Decoder,
@@ -67,6 +70,7 @@ impl<'a> RecordPrinter<'a> {
             progress: Progress::of_offsets(0),
             order: OrderCheck::new(TimeRange::of(args.from, args.to)),
             remaining: args.count,
+            unavailable: None,
             format,
             fields: (!columns.is_empty()).then(|| FieldWriter::new(&columns, args.csv)).transpose()?,
             decoder: Decoder::new(registry).with_file(file),
@@ -188,7 +192,7 @@ impl<'a> RecordPrinter<'a> {
 
     /// Called when `--idle-exit` has expired, with the partitions that were being read.
     pub async fn on_idle_exit(&mut self, places: Vec<TopicPartition>) {
-        warn_of_unavailable(&self.client, places).await;
+        self.unavailable = check_available(&self.client, places).await.err();
     }
 
     /// Completes the output and prints the notes after it. Returns true if the result is incomplete.

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::brokers;
 use crate::arguments::{self, Partitions};
-use crate::config::check_unset;
+use crate::config::{are_in_effect, check_unset};
 use crate::output::remark;
 use crate::session::{Session, can_ask};
 
@@ -87,13 +87,8 @@ async fn has_settings(admin: &Admin, resource: &Resource, changes: &[ConfigChang
     if changes.is_empty() {
         return true;
     }
-    let Some(entries) = briefly(PATIENCE, admin.describe_configs(resource)).await else { return false };
-    let own = |key: &str| entries.iter().find(|entry| entry.key == key && entry.is_set_here);
-    changes.iter().all(|change| match change {
-        ConfigChange::Set(key, value) => own(key).is_some_and(|entry| entry.value.as_ref() == Some(value)),
-        ConfigChange::Reset(key) => own(key).is_none(),
-        ConfigChange::Append(..) | ConfigChange::Subtract(..) => false,
-    })
+    let entries = briefly(PATIENCE, admin.describe_configs(resource)).await;
+    entries.is_some_and(|entries| are_in_effect(changes, &entries))
 }
 
 async fn plan(args: &AlterArgs, admin: &Admin) -> Result<TopicChange> {

@@ -158,6 +158,15 @@ fn lines_for_other_tools_do_the_same_here() {
 
     let set = ottla("configs --alter --entity-type topics --entity-name t --add-config retention.ms=1000");
     assert_eq!(set, "topic t: altered\n  retention.ms: 604800000 (default) -> 1000\n");
+    assert!(ottla("config set topic t retention.ms=1s").starts_with("topic t: unchanged\n"));
+    for (line, is_changed) in [
+        ("config set topic t retention.ms=1000", false),
+        ("config unset topic t segment.ms", false),
+        // The value is the default, but the topic no longer inherits it.
+        ("config set topic t retention.ms=1000 cleanup.policy=delete", true),
+    ] {
+        assert_eq!(fields(&broker, line, "result is_changed"), json!([["altered", is_changed]]), "{line}");
+    }
     let unset = json!([[[{"key": "retention.ms", "old": "1000", "new": "604800000", "is_hidden": false}]]]);
     assert_eq!(fields(&broker, "config unset topic t retention.ms", "changes"), unset);
 

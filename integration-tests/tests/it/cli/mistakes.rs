@@ -162,10 +162,13 @@ fn a_misspelled_subject_gets_the_nearest_one() {
         (format!("schema check order-value {path}").as_str(), 0),
         ("schema compatibility order-value --set none", 0),
         ("produce orders --schema order-value", 3),
+        (format!("schema register order-value {path}").as_str(), 0),
     ] {
         assert!(errors(&broker.bootstrap(), line, code).contains("did you mean orders-value?"), "{line}");
     }
-    assert_eq!(errors(&broker.bootstrap(), &format!("schema check orders-value {path}"), 0), "");
+    for line in ["check orders-value", "register order-value", "register orders-key"] {
+        assert_eq!(errors(&broker.bootstrap(), &format!("schema {line} {path}"), 0), "", "{line}");
+    }
 }
 
 #[test]
@@ -234,8 +237,9 @@ fn an_offline_partition_and_its_broker_are_named() {
         rows.find(|row| row["leader"].is_null())
     });
     let (address, place) = (cluster.bootstrap(), format!("solo-{}", offline["partition"]));
-    let warning = errors(&address, "consume solo --group g --idle-exit 1s", 0);
-    assert!(warning.contains(&format!("{place} could not be read")), "{warning}");
+    let failure = errors(&address, "consume solo --group g --idle-exit 1s", 4);
+    assert!(failure.contains(&format!("{place} could not be read")), "{failure}");
+    errors(&address, "consume solo --timeout 2s", 4);
     let refusal = errors(&address, "group reset g -t solo --to end --timeout 5s", 4);
     assert!(refusal.contains(&place) && refusal.contains("has no leader"), "{refusal}");
     let id = &offline["replicas"][0];
