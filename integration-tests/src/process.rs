@@ -23,6 +23,18 @@ pub fn anonymous_bytes(pid: u32) -> u64 {
     status_bytes(pid, "RssAnon:").expect("the process lives")
 }
 
+/// The resident part of the C library's main heap, in bytes. Stacks and other arenas are not included.
+pub fn heap_bytes(pid: u32) -> u64 {
+    let mappings = std::fs::read_to_string(format!("/proc/{pid}/smaps")).expect("the process lives");
+    let kib = |fields: &str| {
+        let value = fields.lines().find_map(|line| line.strip_prefix("Rss:")?.strip_suffix("kB"));
+        value.and_then(|value| value.trim().parse::<u64>().ok()).expect("each mapping has this field")
+    };
+    let bytes = mappings.split("[heap]").skip(1).map(kib).sum::<u64>() << 10;
+    assert!(bytes > 0, "process {pid} has no heap");
+    bytes
+}
+
 /// The largest resident memory so far, in bytes.
 pub fn rss_peak_bytes(pid: u32) -> u64 {
     rss_peak_bytes_if_alive(pid).expect("the process lives")
