@@ -25,6 +25,7 @@ use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::ids::BrokerId;
 
+use super::placement::is_active;
 use super::{Controller, Outcome, SoftState, TickEvent};
 pub use choice::Voters;
 use choice::{Choice, Facts};
@@ -122,7 +123,7 @@ impl Controller<'_> {
         };
         searching.retain(|id, _| silent.contains(id) || !was_tried(*id));
         silent.retain(|id| !searching.contains_key(id));
-        let is_failing_over = !silent.is_empty();
+        let has_silent = !silent.is_empty();
         let Reactions { evidence, hysteresis, voters, last, due_ms, settled_index, .. } =
             &mut soft_state.reactions;
         *due_ms = None;
@@ -146,6 +147,9 @@ impl Controller<'_> {
 
         let (mut records, mut response) = (Vec::new(), Vec::new());
         let own_min_isr = MIN_INSYNC_REPLICAS.value_in(&self.settings.fixed).unwrap_or(1);
+        let awaits_fencing = |id: &BrokerId| is_active(&self.image, *id) && !choice.kept.contains(id);
+        let is_failing_over =
+            has_silent || searching.keys().any(awaits_fencing) || !choice.successors.is_empty();
         let wanted = hysteresis::Wanted {
             links: &choice.degraded,
             slow: &slow,

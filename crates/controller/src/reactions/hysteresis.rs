@@ -4,7 +4,7 @@
 //! | phase | when | what ends it |
 //! | --- | --- | --- |
 //! | `Steady` | the broker's condition is the chosen one | another choice |
-//! | `Worsening` | the choice has a fault that the condition lacks | `slow_ms` or `link_ms`: the fault is recorded |
+//! | `Worsening` | the choice has a fault that the condition lacks | `slow_ms`, or `link_ms` for all brokers with new broken links: the fault is recorded |
 //! | `Recovering` | the condition has a fault that the choice lacks | the recovery time, or the degradation of another broker, whose partitions may need this one |
 //!
 //! The recovery time doubles whenever a broker is degraded again within an hour, up to 16 minutes.
@@ -69,7 +69,8 @@ pub(super) struct Wanted<'a> {
     pub(super) detects_slow: bool,
     /// The controller's static `min.insync.replicas`.
     pub(super) own_min_isr: i32,
-    /// Whether a broker is about to be fenced. A degradation waits for that, since the ISRs cannot rely on that broker.
+    /// Whether a broker is about to be fenced, or the quorum to be handed over. A degradation waits for that, since it would
+    /// move partitions to brokers that the choice does not count on.
     pub(super) is_failing_over: bool,
 }
 
@@ -99,6 +100,7 @@ impl Hysteresis {
     ) -> Vec<(BrokerId, BrokerCondition)> {
         self.brokers.retain(|id, _| image.broker(*id).is_some());
         let (mut changes, mut recovering, mut new_causes) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut for_links, mut are_links_due) = (Vec::new(), !wanted.is_failing_over);
         for broker in image.brokers() {
             let (id, present) = (broker.id, &broker.condition);
             let history = self.brokers.entry(id).or_default();
@@ -127,13 +129,12 @@ impl Hysteresis {
             {
                 let since_ms = if let Phase::Worsening { since_ms } = before { since_ms } else { now_ms };
                 history.phase = Phase::Worsening { since_ms };
-                let is_due = match cause.is_link() || has_new_link {
-                    true => now_ms - since_ms >= self.timing.link_ms,
+                target.broken_links.extend(&present.broken_links);
+                if cause.is_link() || has_new_link {
+                    are_links_due &= now_ms - since_ms >= self.timing.link_ms;
+                    for_links.push((id, target, cause));
+                } else if heard_ms - since_ms >= self.timing.slow_ms && !wanted.is_failing_over {
                     // By the time of the report: the last heartbeat of a suspended process is no evidence of persistence.
-                    false => heard_ms - since_ms >= self.timing.slow_ms,
-                };
-                if is_due && !wanted.is_failing_over {
-                    target.broken_links.extend(&present.broken_links);
                     new_causes.push(cause);
                     changes.push((id, target));
                 }
@@ -150,6 +151,11 @@ impl Hysteresis {
                     recovering.push((id, target, is_slow));
                 }
             }
+        }
+        // The choice has judged these degradations together. A part of them may do harm.
+        for (id, target, cause) in for_links.into_iter().filter(|_| are_links_due) {
+            new_causes.push(cause);
+            changes.push((id, target));
         }
         // A link that may break again matters more than a slow broker.
         let gives_way = |is_slow: bool| new_causes.iter().any(|cause| cause.is_link() || is_slow);
