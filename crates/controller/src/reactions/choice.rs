@@ -8,10 +8,11 @@
 //!
 //! * Only replicas that have all committed records are elected, and an ISR keeps two members ([`Routes`]).
 //! * A broker whose heartbeats reach the controller is never fenced.
+//! * A handover of the quorum does not rely on brokers that may not reach the successor, and does not add to their number.
 //! * Slow brokers are always degraded, since [`Routes`] takes one out of an ISR only if that makes the partition faster.
 //!
-//! The model counts a replica as a member of the ISR although a reaction keeps it out, and assumes both the present and
-//! the preferred leader. So a reaction does not look needless because it has worked.
+//! The model counts a replica as a member of the ISR although a reaction keeps it out, and assumes both the leader
+//! that is certain to result and the preferred one. So a reaction does not look needless because it has worked.
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -85,6 +86,8 @@ pub(crate) struct Choice {
 /// Numbers of partitions, by decreasing importance. Only a gain in these is worth a handover of the quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Service {
+    /// `committing` and `prompt` without the preferred leaders, which may be unable to take over.
+    certain: (usize, usize),
     /// They commit, at the latest when their leader has removed a follower for its lag.
     committing: usize,
     /// They commit without such a wait.
@@ -114,6 +117,8 @@ struct Layout {
     members: Vec<BrokerId>,
     /// Those of them that are not in the ISR.
     absent: Vec<BrokerId>,
+    /// The absent ones that can be elected without catching up first.
+    eligible: Vec<BrokerId>,
     leader: BrokerId,
     min_isr: usize,
 }
@@ -147,7 +152,7 @@ pub(crate) fn choose(image: &MetadataImage, facts: &Facts, min_isr: &dyn Fn(&str
         (service, 2 * disconnected.len() < model.running.len(), !is_degraded(controller))
     };
     let (mut best, mut successors) = (merit(score.service, &searching, facts.voters.me), Vec::new());
-    let mut services = BTreeMap::from([(searching.clone(), score.service)]);
+    let mut services = BTreeMap::new();
     // Relying on the vote of a node that is cut off is only worth it if all brokers would reach the successor, and
     // fencing that node would not do. The links between that node and the controller's broker are probably broken as well.
     let is_needed = LazyCell::new(|| {
@@ -166,8 +171,12 @@ pub(crate) fn choose(image: &MetadataImage, facts: &Facts, min_isr: &dyn Fn(&str
     };
     for voter in facts.voters.electable(reaches).into_iter().filter(|voter| !is_degraded(*voter)) {
         let disconnected = model.disconnected_from(voter);
-        let service =
-            *services.entry(disconnected.clone()).or_insert_with(|| model.best(&disconnected).0.service);
+        if disconnected.len() > searching.len() {
+            continue;
+        }
+        // The successor may not hear from those brokers through any coordinator, so it cannot be relied on to keep them.
+        let without = || model.best_of(vec![BTreeSet::new()], &disconnected).0.service;
+        let service = *services.entry(disconnected.clone()).or_insert_with(without);
         let merit = merit(service, &disconnected, voter);
         if merit > best {
             (best, successors) = (merit, vec![voter]);
@@ -221,8 +230,9 @@ impl<'a> Model<'a> {
                 let absent = members.iter().filter(|id| !it.isr.contains(id)).copied().collect();
                 let min_isr =
                     it.replication_factor().min(*configured.get_or_insert_with(|| min_isr(&topic.name)));
+                let eligible = it.eligible.clone();
                 *counts
-                    .entry(Layout { replicas, members, absent, leader: it.leader, min_isr })
+                    .entry(Layout { replicas, members, absent, eligible, leader: it.leader, min_isr })
                     .or_default() += 1;
             }
         }
@@ -241,17 +251,19 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// The brokers that would not reach `voter` as the controller.
+    /// The brokers that may not reach `voter` as the controller.
     fn disconnected_from(&self, voter: i32) -> BTreeSet<BrokerId> {
-        let Facts { searching, voters, .. } = self.facts;
+        let Facts { searching, voters, broken_links, .. } = self.facts;
+        let is_local = |id: BrokerId, node: i32| id.0 == node && has_broker(self.image, node);
+        // Links that nobody has tested are not assumed to work if the fault extends beyond the controller's node.
+        let is_confined =
+            broken_links.iter().all(|it| is_local(it.from, voters.me) || is_local(it.to, voters.me));
+        let assumes_links = searching.is_empty() || (voters.may_assume_links && is_confined);
         let reaches = |id: &BrokerId| match searching.get(id) {
             Some(reached) => reached.contains(&voter),
             // The broker in the controller's process reaches every coordinator that the controller does.
-            None => {
-                voters.may_assume_links
-                    || searching.is_empty()
-                    || ([voters.me, voter].contains(&id.0) && has_broker(self.image, id.0))
-            }
+            None if is_local(*id, voters.me) || is_local(*id, voter) => true,
+            None => assumes_links && (!has_broker(self.image, voter) || self.follows(*id, BrokerId(voter))),
         };
         self.running.iter().filter(|id| !reaches(id)).copied().collect()
     }
@@ -269,6 +281,15 @@ impl<'a> Model<'a> {
             options.push(disconnected.iter().filter(|id| is_active(self.image, **id)).copied().collect());
         }
         options.dedup();
+        self.best_of(options, disconnected)
+    }
+
+    /// The best reaction that keeps one of these sets of disconnected brokers serving.
+    fn best_of(
+        &self,
+        options: Vec<BTreeSet<BrokerId>>,
+        disconnected: &BTreeSet<BrokerId>,
+    ) -> (Score, Choice) {
         let mut best: Option<(Score, Choice)> = None;
         for kept in options {
             let serving = self.running.iter().filter(|id| !disconnected.contains(id) || kept.contains(id));
@@ -284,7 +305,7 @@ impl<'a> Model<'a> {
         best.expect("doing nothing is always a candidate")
     }
 
-    /// The sets of brokers that could be degraded: none, and two that each contain an end of every broken link.
+    /// The sets of brokers that could be degraded: none, and up to two that each contain an end of every broken link.
     fn degradations(&self, serving: &BTreeSet<BrokerId>, disconnected: &BTreeSet<BrokerId>) -> Vec<Degraded> {
         let links = self
             .facts
@@ -294,12 +315,16 @@ impl<'a> Model<'a> {
         let links: Vec<Link> = links.copied().collect();
         let (first, likeliest) = self.cover(&links, |id| !disconnected.contains(&id));
         // A choice that has been carried out is not exchanged for a similar one.
-        if first.keys().all(|id| self.image.degradation(*id).is_some()) {
-            return vec![Degraded::new(), first];
+        let (present, _) =
+            self.cover(&links, |id| !disconnected.contains(&id) && self.image.degradation(id).is_some());
+        let covered = |it: &Degraded| it.values().map(BTreeSet::len).sum::<usize>();
+        let is_as_good = |it: &Degraded| covered(it) == covered(&first) && it.len() <= first.len();
+        if is_as_good(&present) {
+            return vec![Degraded::new(), present];
         }
         let (second, _) = self.cover(&links, |id| !disconnected.contains(&id) && Some(id) != likeliest);
         // The broker with the most broken links is the likeliest to have further faults.
-        let second = Some(second).filter(|it| it.len() <= first.len());
+        let second = Some(second).filter(is_as_good);
         [Degraded::new(), first].into_iter().chain(second).collect()
     }
 
@@ -362,29 +387,84 @@ impl<'a> Model<'a> {
         };
         let between_leaders = self.facts.broken_links.iter().filter(|it| leads(it.from) && leads(it.to));
         let mut score = Score { links_between_leaders: Reverse(between_leaders.count()), ..Score::default() };
+        let mut preferred_outcomes = Vec::new();
         for (layout, count) in &self.layouts {
             let online = layout.replicas.iter().filter_map(|id| Some((*id, candidate.conditions.get(id)?)));
             let routes = Routes { online: online.collect(), min_isr: layout.min_isr };
-            let mut members: Vec<BrokerId> =
-                layout.members.iter().filter(|id| candidate.conditions.contains_key(id)).copied().collect();
-            // A leader that does not reach the controller cannot hand over, and is only replaced if that is required.
-            let stays = Some(layout.leader).filter(|id| {
-                candidate.disconnected.contains(id)
-                    && members.contains(id)
-                    && !routes.rank(*id, &members, false).cannot_commit
-            });
-            let Some(leader) = stays.or_else(|| elect(&routes, &members, layout.leader)) else { continue };
-            if candidate.disconnected.contains(&leader) {
-                members.retain(|id| *id == leader || !layout.absent.contains(id));
-            }
-            let isr = self.add_outcome(&mut score, *count, candidate, &routes, leader, &members);
-            let preferred = stays.or_else(|| elect(&routes, &isr, layout.replicas[0])).unwrap_or(leader);
-            self.add_outcome(&mut score, *count, candidate, &routes, preferred, &isr);
+            let Some((leader, members)) = self.settle(layout, candidate, &routes) else { continue };
+            self.add_outcome(&mut score, *count, candidate, &routes, leader, &members);
+            let preferred = elect(&routes, &members, layout.replicas[0]);
+            let preferred = preferred.filter(|_| !candidate.disconnected.contains(&leader)).unwrap_or(leader);
+            preferred_outcomes.push((*count, routes, preferred, members));
+        }
+        score.service.certain = (score.service.committing, score.service.prompt);
+        for (count, routes, leader, mut members) in preferred_outcomes {
+            self.join(candidate, &routes, leader, &mut members);
+            self.add_outcome(&mut score, count, candidate, &routes, leader, &members);
         }
         score
     }
 
-    /// Adds `count` partitions with this leader to the score. Returns the members, and the replicas that can join them.
+    fn follows(&self, follower: BrokerId, leader: BrokerId) -> bool {
+        !self.facts.broken_links.contains(&Link { from: follower, to: leader })
+    }
+
+    /// Adds the replicas that can fetch from `leader`. Only a leader that reaches the controller can change its ISR.
+    fn join(
+        &self,
+        candidate: &Candidate<'_>,
+        routes: &Routes<'_>,
+        leader: BrokerId,
+        members: &mut Vec<BrokerId>,
+    ) {
+        if !candidate.disconnected.contains(&leader) {
+            let online = routes.online.iter().map(|(id, _)| *id);
+            *members = online.filter(|id| members.contains(id) || self.follows(*id, leader)).collect();
+        }
+    }
+
+    /// The leader and the members after all handovers, if each leader has `acks=1` records that only its followers get.
+    fn settle(
+        &self,
+        layout: &Layout,
+        candidate: &Candidate<'_>,
+        routes: &Routes<'_>,
+    ) -> Option<(BrokerId, Vec<BrokerId>)> {
+        let mut members: Vec<BrokerId> =
+            layout.members.iter().filter(|id| candidate.conditions.contains_key(id)).copied().collect();
+        let mut absent = layout.absent.clone();
+        // Fencing elects a leader before the new degradations are recorded.
+        let recorded =
+            routes.online.iter().filter_map(|(id, _)| Some((*id, &self.image.broker(*id)?.condition)));
+        let recorded = Routes { online: recorded.collect(), min_isr: routes.min_isr };
+        let order =
+            |id: &BrokerId| (*id != layout.leader, absent.contains(id), recorded.rank(*id, &members, false));
+        let is_electable =
+            |id: &BrokerId, absent: &[BrokerId]| !absent.contains(id) || layout.eligible.contains(id);
+        let mut leader = members.iter().copied().filter(|id| is_electable(id, &absent)).min_by_key(order)?;
+        for _ in &layout.replicas {
+            let is_connected = !candidate.disconnected.contains(&leader);
+            let can_take_over =
+                |id: &BrokerId| !self.knows_single_links || (is_connected && self.follows(*id, leader));
+            self.join(candidate, routes, leader, &mut members);
+            absent.retain(|id| !can_take_over(id));
+            let rank = |id: &BrokerId| routes.rank(*id, &members, false);
+            let better =
+                || members.iter().copied().filter(|id| is_electable(id, &absent) && rank(id) < rank(&leader));
+            let required = || {
+                better().min_by_key(rank).filter(|id| rank(&leader).cannot_commit && !rank(id).cannot_commit)
+            };
+            let Some(next) = better().filter(can_take_over).min_by_key(rank).or_else(required) else { break };
+            leader = next;
+        }
+        if candidate.disconnected.contains(&leader) {
+            // An eligible replica that is elected becomes the whole ISR.
+            members.retain(|id| *id == leader || !(absent.contains(id) || absent.contains(&leader)));
+        }
+        Some((leader, members))
+    }
+
+    /// Adds `count` partitions with this leader to the score.
     fn add_outcome(
         &self,
         score: &mut Score,
@@ -393,14 +473,10 @@ impl<'a> Model<'a> {
         routes: &Routes<'_>,
         leader: BrokerId,
         members: &[BrokerId],
-    ) -> Vec<BrokerId> {
-        // Only a leader that reaches the controller can add a follower to its ISR, or remove one.
+    ) {
         let is_connected = !candidate.disconnected.contains(&leader);
-        let follows = |id: &BrokerId| !self.facts.broken_links.contains(&Link { from: *id, to: leader });
-        let online = routes.online.iter().map(|(id, _)| *id);
-        let joined: Vec<BrokerId> =
-            online.filter(|id| members.contains(id) || (is_connected && follows(id))).collect();
-        let isr = || joined.iter().filter(|id| !routes.is_kept_out(**id, leader, &joined));
+        let follows = |id: &BrokerId| self.follows(*id, leader);
+        let isr = || members.iter().filter(|id| !routes.is_kept_out(**id, leader, members));
         let (in_sync, is_prompt) = (isr().filter(|id| follows(id)).count(), isr().all(follows));
         if in_sync >= routes.min_isr && (is_prompt || is_connected) {
             let count_if = |holds: bool| if holds { count } else { 0 };
@@ -412,7 +488,6 @@ impl<'a> Model<'a> {
             service.connected += count_if(is_connected);
         }
         score.replicas_in_sync += count * in_sync;
-        joined
     }
 }
 

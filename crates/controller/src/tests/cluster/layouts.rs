@@ -316,6 +316,45 @@ fn no_reaction_harms_five_brokers() {
     check_layout(FIVE);
 }
 
+#[test]
+fn a_degradation_waits_for_the_fencing_that_was_chosen_with_it() {
+    check(EMPTY_BROKER, 2, &[(1, 2), (1, 4), (3, 1), (3, 2)].into());
+}
+
+#[test]
+fn degradations_that_were_chosen_together_begin_together() {
+    check(MIXED_FACTORS, 2, &[(1, 3), (2, 1), (3, 2), (4, 1)].into());
+}
+
+#[test]
+fn the_choice_does_not_count_on_a_successor_that_cannot_fetch_from_the_leader() {
+    check(
+        SITES_OF_TWO,
+        2,
+        &[(1, 2), (1, 3), (1, 4), (1, 9), (2, 1), (2, 3), (2, 9), (3, 2), (3, 9), (9, 2)].into(),
+    );
+}
+
+#[test]
+fn the_choice_does_not_count_on_electing_a_replica_that_is_kept_out_of_the_isr() {
+    check(FIVE, 2, &[(1, 2), (1, 4), (2, 1), (2, 5), (3, 2), (4, 3), (5, 1), (5, 2)].into());
+}
+
+#[test]
+fn the_quorum_stays_if_a_needed_broker_may_not_reach_the_successor() {
+    check(SITES_OF_TWO, 2, &[(1, 2), (1, 4), (2, 1), (3, 2), (3, 9), (4, 1), (4, 2), (4, 9), (9, 1)].into());
+}
+
+#[test]
+fn the_quorum_does_not_move_to_a_node_that_fewer_brokers_reach() {
+    check(MIXED_FACTORS, 1, &[(1, 4), (2, 3), (3, 2), (3, 4), (4, 3)].into());
+}
+
+#[test]
+fn similar_sets_of_degraded_brokers_do_not_alternate() {
+    check(FIVE, 1, &[(1, 3), (1, 4), (1, 5), (2, 1), (2, 3), (2, 4), (3, 4), (4, 2), (5, 4)].into());
+}
+
 fn cut(layout: Layout, min_isr: usize, one: &[i32], other: &[i32]) -> World {
     let mut world = World::new(layout, min_isr);
     world.broken = one.iter().flat_map(|a| other.iter().flat_map(move |b| [(*a, *b), (*b, *a)])).collect();
