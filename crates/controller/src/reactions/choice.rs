@@ -263,7 +263,11 @@ impl<'a> Model<'a> {
             Some(reached) => reached.contains(&voter),
             // The broker in the controller's process reaches every coordinator that the controller does.
             None if is_local(*id, voters.me) || is_local(*id, voter) => true,
-            None => assumes_links && (!has_broker(self.image, voter) || self.follows(*id, BrokerId(voter))),
+            None if !has_broker(self.image, voter) => assumes_links,
+            // Nobody tests the links to a broker that is out of service.
+            None => {
+                assumes_links && self.running.contains(&BrokerId(voter)) && self.follows(*id, BrokerId(voter))
+            }
         };
         self.running.iter().filter(|id| !reaches(id)).copied().collect()
     }

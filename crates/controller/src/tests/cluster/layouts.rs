@@ -351,6 +351,12 @@ fn the_quorum_does_not_move_to_a_node_that_fewer_brokers_reach() {
 }
 
 #[test]
+fn the_quorum_does_not_move_to_a_node_whose_links_are_untested_since_its_broker_is_fenced() {
+    let broken = [(1, 4), (1, 5), (2, 1), (2, 4), (3, 1), (3, 4), (3, 5), (4, 2), (4, 3), (5, 2), (5, 3)];
+    check(FIVE, 1, &broken.into());
+}
+
+#[test]
 fn similar_sets_of_degraded_brokers_do_not_alternate() {
     check(FIVE, 1, &[(1, 3), (1, 4), (1, 5), (2, 1), (2, 3), (2, 4), (3, 4), (4, 2), (5, 4)].into());
 }
@@ -372,6 +378,30 @@ fn the_site_of_the_controller_takes_over_when_the_link_between_two_sites_fails()
 fn the_quorum_moves_to_the_node_that_all_reach_if_a_partition_needs_the_broker_that_is_cut_off() {
     let mut world = cut(Layout { partitions: &[&[1, 2, 3], &[2, 3, 1], &[2]], ..COMBINED }, 2, &[1], &[2]);
     assert_eq!((world.controller, committing(&world.states())), (3, 3), "{}", world.describe());
+}
+
+/// Half of the running brokers are cut off, which requires a handover. Nothing that the controller observes shows whether
+/// the other broker reaches the successor, or whether the successor would hear of it.
+#[test]
+fn links_to_a_separate_coordinator_show_only_after_the_quorum_has_moved_there() {
+    let hidden = [(1, 8), (1, 9), (8, 7), (9, 7)];
+    let [mut helped, mut harmed] = [&[][..], &hidden[..]].map(|links| {
+        let mut world = World::new(SEPARATE, 2);
+        (world.down, world.broken) = (vec![3], links.iter().copied().chain([(2, 7)]).collect());
+        world
+    });
+    for _ in 0..8 {
+        if helped.controller == 7 {
+            assert_eq!(format!("{:?}", helped.c.soft_state), format!("{:?}", harmed.c.soft_state));
+        }
+        helped.run(1, false);
+        harmed.run(1, false);
+        assert_eq!(helped.controller, harmed.controller);
+    }
+    helped.run(4, false);
+    harmed.run(4, false);
+    assert_eq!((helped.controller, committing(&helped.states())), (8, 3), "{}", helped.describe());
+    assert!(harmed.c.script.image().serving_epoch(BrokerId(1)).is_none(), "{}", harmed.describe());
 }
 
 #[test]
