@@ -25,6 +25,21 @@ pub enum Effect {
     Truncate,
 }
 
+/// What a record's value says about the row of its key.
+#[derive(Debug, PartialEq)]
+pub struct RowChange<R> {
+    pub effect: Effect,
+    pub row: R,
+    /// When Debezium has processed the event, if it says so more exactly than in milliseconds.
+    pub time_ns: Option<i64>,
+}
+
+impl<R> RowChange<R> {
+    fn without_event(effect: Effect, row: R) -> RowChange<R> {
+        RowChange { effect, row, time_ns: None }
+    }
+}
+
 /// The type of the rows, if `root` is the type of Debezium's change events.
 pub fn row_type(root: &Type) -> Option<&Type> {
     let Type::Record(record) = root else { return None };
@@ -32,21 +47,22 @@ pub fn row_type(root: &Type) -> Option<&Type> {
     field("op").and(field("before")).and(field("after"))
 }
 
-/// The effect of a decoded value of the type `root`, and the row within the value.
+/// The change that a decoded value of the type `root` makes.
 ///
 /// # Errors
 /// The value is a change event that has an unknown operation or lacks its row.
-pub fn of_value<'a>(root: &Type, value: Value<'a>) -> Result<(Effect, Value<'a>), String> {
+pub fn of_value<'a>(root: &Type, value: Value<'a>) -> Result<RowChange<Value<'a>>, String> {
     if value.is_null() || value.get("__deleted").is_some_and(|flag| flag.to_text() == "true") {
-        return Ok((Effect::Delete, Value::Null));
+        return Ok(RowChange::without_event(Effect::Delete, Value::Null));
     }
     if row_type(root).is_none() {
-        return Ok((Effect::Write, value));
+        return Ok(RowChange::without_event(Effect::Write, value));
     }
     let effect = of_event(&value, value.get("after").is_some_and(|row| !row.is_null()))?;
+    let time_ns = time_ns(&value);
     let Value::Record(mut event) = value else { unreachable!("only a record has declared members") };
     let index = event.kind.fields.iter().position(|field| field.name == "after");
-    Ok((effect, index.map_or(Value::Null, |index| event.values.swap_remove(index))))
+    Ok(RowChange { effect, row: index.map_or(Value::Null, |index| event.values.swap_remove(index)), time_ns })
 }
 
 /// The same as [`of_value`] for a value without a schema, as Connect's `JsonConverter` writes it with
@@ -54,28 +70,34 @@ pub fn of_value<'a>(root: &Type, value: Value<'a>) -> Result<(Effect, Value<'a>)
 ///
 /// # Errors
 /// As for [`of_value`].
-pub fn of_plain(value: &[u8]) -> Result<(Effect, &[u8]), String> {
+pub fn of_plain(value: &[u8]) -> Result<RowChange<&[u8]>, String> {
     let text = str::from_utf8(value).unwrap_or_default();
     // Most values are not parsed at all.
     let may_be_event = ["\"op\"", "\"__deleted\"", "\"payload\""].iter().any(|name| text.contains(name));
     let members = may_be_event.then(|| serde_json::from_str::<BTreeMap<Cow<'_, str>, &RawValue>>(text).ok());
-    let Some(members) = members.flatten() else { return Ok((Effect::Write, value)) };
+    let Some(members) = members.flatten() else { return Ok(RowChange::without_event(Effect::Write, value)) };
     let member = |name: &str| members.get(name).map(|raw| raw.get());
     if matches!(member("__deleted"), Some("true" | "\"true\""))
         || members.len() == 2 && member("schema").is_some() && member("payload") == Some("null")
     {
-        return Ok((Effect::Delete, &[]));
+        return Ok(RowChange::without_event(Effect::Delete, &[]));
     }
     // Some converters omit members that are null.
     let has_rows = ["before", "after", "source"].iter().filter(|name| member(name).is_some()).count() >= 2;
     if member("op").is_none() || !has_rows {
-        return Ok((Effect::Write, value));
+        return Ok(RowChange::without_event(Effect::Write, value));
     }
-    let parsed = ["op", "source"]
+    let parsed = ["op", "source", "ts_ns"]
         .into_iter()
         .filter_map(|name| Some((Cow::Borrowed(name), Value::parse_json(member(name)?.as_bytes()).ok()?)));
     let row = member("after").filter(|row| *row != "null");
-    Ok((of_event(&Value::Map(parsed.collect()), row.is_some())?, row.unwrap_or_default().as_bytes()))
+    let event = Value::Map(parsed.collect());
+    let effect = of_event(&event, row.is_some())?;
+    Ok(RowChange { effect, row: row.unwrap_or_default().as_bytes(), time_ns: time_ns(&event) })
+}
+
+fn time_ns(event: &Value<'_>) -> Option<i64> {
+    if let Value::Int(time_ns) = event.get("ts_ns")?.inner() { Some(*time_ns) } else { None }
 }
 
 fn of_event(event: &Value<'_>, has_row: bool) -> Result<Effect, String> {
@@ -195,11 +217,14 @@ mod tests {
             let (reader, body) = Envelopes::default().open(envelope.as_bytes()).unwrap();
             let typed = of_value(reader.root(), reader.read(body).unwrap());
             assert_eq!(
-                typed.ok().map(|(effect, row)| (effect, row.to_json())),
+                typed.ok().map(|it| (it.effect, it.row.to_json())),
                 expected.map(|effect| (effect, after.to_owned()))
             );
             let row = after.replace("null", "");
-            assert_eq!(of_plain(event.as_bytes()).ok(), expected.map(|effect| (effect, row.as_bytes())));
+            assert_eq!(
+                of_plain(event.as_bytes()).ok().map(|it| (it.effect, it.row)),
+                expected.map(|effect| (effect, row.as_bytes()))
+            );
         }
     }
 
@@ -213,11 +238,14 @@ mod tests {
             (r#"{"id":1,"op":"d","source":"web"}"#, Effect::Write),
             (r#"{"id":1,"payload":null}"#, Effect::Write),
         ] {
-            assert_eq!(of_plain(value.as_bytes()).unwrap().0, expected, "{value}");
-            assert_eq!(of_value(&Type::Json, json(value)).unwrap().0, expected, "{value}");
+            assert_eq!(of_plain(value.as_bytes()).unwrap().effect, expected, "{value}");
+            assert_eq!(of_value(&Type::Json, json(value)).unwrap().effect, expected, "{value}");
         }
-        assert_eq!(of_plain(br#"{"schema":null,"payload":null}"#).unwrap().0, Effect::Delete);
-        assert_eq!(of_plain(b"\xff \"op\""), Ok((Effect::Write, &b"\xff \"op\""[..])));
+        assert_eq!(of_plain(br#"{"schema":null,"payload":null}"#).unwrap().effect, Effect::Delete);
+        assert_eq!(
+            of_plain(b"\xff \"op\""),
+            Ok(RowChange::without_event(Effect::Write, &b"\xff \"op\""[..]))
+        );
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub use crate::lag_group::TableState;
 use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
 use crate::source::{Cursor, Listing, SourceTopic};
 use crate::tables::Tables;
+use crate::upsert::check_tombstones;
 use crate::warnings;
 
 const CONCURRENT_TABLES: usize = 16;
@@ -133,7 +134,8 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
     let notes = survey.position.notes();
     (status.rows, status.files, status.bytes) = (state.rows, state.files, state.bytes);
     (status.location, status.committed_ms) = (Some(state.location.clone()), state.committed_ms);
-    (status.bad_rows, status.skipped_offsets) = (Some(notes.bad_rows), Some(notes.skipped_offsets));
+    (status.bad_rows, status.skipped_offsets) =
+        (Some(notes.upsert.as_ref().map_or(notes.bad_rows, |it| it.error_rows)), Some(notes.skipped_offsets));
     status.upsert = Some(state.is_upsert);
     status.decoding = Some(state.decoding.current.to_string());
     status.warnings = warnings::of(&state).into_iter().map(|warning| warning.text).collect();
@@ -141,6 +143,7 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
         status.retention_left_ms = (broken.kind == BreakKind::Gap).then_some(0);
         return Err(broken.pause());
     }
+    notes.upsert.as_ref().map_or(Ok(()), check_tombstones)?;
     // This user's failure to read the topic does not mean that the writer is paused.
     let unknown = |error: TableError| TableError::Retry(format!("the lag is unknown: {error}"));
     let (lag, age_ms) = measure_lag(tables, topic, &survey).await.map_err(unknown)?;

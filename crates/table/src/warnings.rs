@@ -7,7 +7,7 @@ use ottla_schema::infer::{COLUMNS_MAX, Inferred};
 use crate::columns::{Columns, Type};
 use crate::commit::State;
 use crate::decoding::Findings;
-use crate::position::Position;
+use crate::position::{KeyFields, Position};
 
 /// The number of names that one warning lists.
 const NAMES_MAX: usize = 5;
@@ -112,6 +112,13 @@ fn listed(names: &[&str]) -> String {
 
 fn of_upserts(position: &Position) -> Vec<Warning> {
     let Some(notes) = &position.notes().upsert else { return Vec::new() };
+    let key_fields = |fields: &Option<KeyFields>| {
+        let fields = fields.iter().flatten();
+        let names = fields.map(
+            |(name, is_text)| if *is_text == Some(true) { format!("{name} (text)") } else { name.clone() },
+        );
+        Vec::from_iter(names).join(", ")
+    };
     let all = [
         (
             "start",
@@ -133,13 +140,33 @@ fn of_upserts(position: &Position) -> Vec<Warning> {
                 .to_owned(),
         ),
         (
-            "partial",
-            notes.partial_rows > 0,
+            "tied",
+            notes.has_tied_keys,
+            "a key had records in several partitions with the same timestamp or out of order, so its row may be \
+             from the earlier one"
+                .to_owned(),
+        ),
+        (
+            "key fields",
+            notes.other_key_fields.is_some(),
             format!(
-                "in {}, Debezium has sent a placeholder instead of a large unchanged value, which the row \
-                 therefore lacks; set REPLICA IDENTITY FULL on the source table, and take an incremental snapshot",
-                counted(notes.partial_rows, "update")
+                "the fields of the keys have changed from {} to {}, so a row of the source may be in the table twice; \
+                 if its primary key has changed, write a snapshot to an empty topic and start a new table",
+                key_fields(&notes.key_fields),
+                key_fields(&notes.other_key_fields)
             ),
+        ),
+        (
+            "errors",
+            notes.error_rows > 0,
+            format!("values are missing in {} with a kafka_error", counted(notes.error_rows, "row")),
+        ),
+        (
+            "partial",
+            notes.has_partial_rows || notes.partial_texts > 0,
+            "Debezium has sent placeholders instead of large unchanged values; set REPLICA IDENTITY FULL on the \
+             source table, and take an incremental snapshot"
+                .to_owned(),
         ),
         (
             "snapshot",

@@ -284,7 +284,11 @@ def upsert_keys(bench: Bench) -> None:
         _, filling_peak = bench.sync_to(str(bench.home), "keys", end - first, "--upsert")
         start, commit, peak = update_costs(bench, end)
         results.append((max(filling_peak, peak), start / 1000, commit))
-    figures = ("peak memory, MiB", 0), ("a start, CPU seconds", 2), (f"a commit of {UPDATES_PER_COMMIT:,} updates, CPU ms", 1)
+    figures = (
+        ("peak memory, MiB", 0),
+        ("a start, CPU seconds", 2),
+        (f"a commit of {UPDATES_PER_COMMIT:,} updates, CPU ms", 1),
+    )
     for (what, digits), of_small, of_large in zip(figures, *results):
         other = f"{shown(of_small, digits=digits)}: with a tenth; ratio {of_large / of_small:.2f}"
         report(f"upsert table with {large:,} keys, {what}", shown(of_large, digits=digits), other)

@@ -151,11 +151,11 @@ async fn decode(record: &ConsumerRecord, decoder: &Decoder) -> Result<(Option<Bo
     };
     let effect = match decoder.view(record, Part::Value).await {
         View::Null => Ok(Effect::Delete),
-        View::Plain(value) => changes::of_plain(value).map(|(effect, _)| effect),
+        View::Plain(value) => changes::of_plain(value).map(|change| change.effect),
         View::Typed(typed) => typed
             .value()
             .and_then(|value| changes::of_value(typed.reader.root(), value))
-            .map(|(effect, _)| effect),
+            .map(|change| change.effect),
         View::Undecodable(reason) => Err(reason),
         View::Unavailable(error) => Err(error.to_string()),
     };

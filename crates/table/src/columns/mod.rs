@@ -119,8 +119,9 @@ impl Columns {
         self.needed(Fixed::Timestamp).id
     }
 
-    /// The ids of `kafka_partition`, `kafka_offset`, `kafka_key` and `kafka_key_raw`, which an upsert table needs.
-    pub fn key_ids(&self) -> Result<[i32; 4], ColumnError> {
+    /// The ids of `kafka_partition`, `kafka_offset`, `kafka_key`, `kafka_key_raw` and `kafka_error`, from which an
+    /// upsert table's index is built.
+    pub fn key_ids(&self) -> Result<[i32; 5], ColumnError> {
         let id = |column: Fixed| {
             let original = self.current.mapping.fixed.get(column.name());
             let id = self.position(column).map(|position| self.schema().fields[position].id);
@@ -131,7 +132,13 @@ impl Columns {
                 ))
             })
         };
-        Ok([self.partition_id(), self.offset_id(), id(Fixed::Key)?, id(Fixed::KeyRaw)?])
+        Ok([
+            self.partition_id(),
+            self.offset_id(),
+            id(Fixed::Key)?,
+            id(Fixed::KeyRaw)?,
+            self.needed(Fixed::Error).id,
+        ])
     }
 
     #[cfg(test)]

@@ -11,7 +11,7 @@ use super::planted::Bug;
 use super::state::ANOTHER_TABLE;
 use super::{Draft, LiveFile, State, Table, row_fingerprint};
 use crate::catalog::TableError;
-use crate::data::read_keys;
+use crate::data::{KeyedRow, read_keys};
 use crate::position::{Position, UpsertNotes};
 
 /// What the user trusts if the rows and the table property disagree.
@@ -82,13 +82,14 @@ impl Table {
         for file in self.live_files(state).await? {
             let contents = self.read_columns(&file, &state.columns.key_ids()?).await?;
             let (mut deleted, mut position) = (self.deleted_rows(&file).await?.into_iter().peekable(), 0);
-            let read = read_keys(contents, &state.columns, &mut |partition, offset, key| {
-                if deleted.next_if_eq(&position).is_none() && key.is_some() {
-                    rows += 1;
-                    sum += u64::from(row_fingerprint(partition, offset));
-                }
-                position += 1;
-            });
+            let read =
+                read_keys(contents, &state.columns, &mut |KeyedRow { partition, offset, key, .. }| {
+                    if deleted.next_if_eq(&position).is_none() && key.is_some() {
+                        rows += 1;
+                        sum += u64::from(row_fingerprint(partition, offset));
+                    }
+                    position += 1;
+                });
             read.map_err(|error| TableError::unreadable(&file.path, error))?;
         }
         Ok((rows, sum))

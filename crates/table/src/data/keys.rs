@@ -27,30 +27,41 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Calls `each` with the partition, offset and key of every row, in the order of the file.
+/// What an upsert table's writer reads of a row.
+pub struct KeyedRow<'a> {
+    pub partition: i32,
+    pub offset: i64,
+    pub key: Option<Key<'a>>,
+    pub has_error: bool,
+}
+
+/// Calls `each` with every row, in the order of the file.
 pub fn read_keys(
     file: Bytes,
     columns: &Columns,
-    each: &mut dyn FnMut(i32, i64, Option<Key<'_>>),
+    each: &mut dyn FnMut(KeyedRow<'_>),
 ) -> Result<(), DataError> {
-    let [partition, offset, key, raw_key] = columns.key_ids()?;
+    let [partition, offset, key, raw_key, error] = columns.key_ids()?;
     let layout = Layout::new(&[
         Field::optional(partition, "kafka_partition", Type::Primitive(Primitive::Long)),
         Field::optional(offset, "kafka_offset", Type::Primitive(Primitive::Long)),
         Field::optional(key, "kafka_key", Type::Primitive(Primitive::String)),
         Field::optional(raw_key, "kafka_key_raw", Type::Primitive(Primitive::Binary)),
+        Field::optional(error, "kafka_error", Type::Primitive(Primitive::String)),
     ])?;
     Decoder::new(file, &layout)?.for_each(&mut |batch| {
         let columns = &batch.columns;
-        let [partitions, offsets, keys, raw_keys] =
-            [0, 1, 2, 3].map(|leaf| columns[leaf].spans(&layout.leaves[leaf], 1));
-        for ((partition, offset), (key, raw_key)) in partitions.zip(offsets).zip(keys.zip(raw_keys)) {
-            let key = bytes(&columns[2], key).map(Key::Text).or(bytes(&columns[3], raw_key).map(Key::Binary));
-            each(
-                columns[0].number(partition).unwrap_or(-1) as i32,
-                columns[1].number(offset).unwrap_or(-1),
-                key,
-            );
+        let [partitions, offsets, keys, raw_keys, errors] =
+            [0, 1, 2, 3, 4].map(|leaf| columns[leaf].spans(&layout.leaves[leaf], 1));
+        for ((partition, offset), ((key, raw_key), error)) in
+            partitions.zip(offsets).zip(keys.zip(raw_keys).zip(errors))
+        {
+            each(KeyedRow {
+                partition: columns[0].number(partition).unwrap_or(-1) as i32,
+                offset: columns[1].number(offset).unwrap_or(-1),
+                key: bytes(&columns[2], key).map(Key::Text).or(bytes(&columns[3], raw_key).map(Key::Binary)),
+                has_error: !error.values.is_empty(),
+            });
         }
     })
 }

@@ -25,7 +25,7 @@ use parquet::errors::ParquetError;
 use crate::columns::ColumnError;
 pub use decode::read_offsets;
 pub use deletes::{read_position_deletes, write_position_deletes};
-pub use keys::{Key, read_keys};
+pub use keys::{Key, KeyedRow, read_keys};
 pub use merge::Merger;
 pub(crate) use row::{Body, Observed, is_null_envelope};
 pub use verify::{Identity, Row, Verdict, Verifier};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_admin::changes::{self, Effect};
+use ottla_admin::changes::{self, Effect, RowChange};
 use ottla_admin::schemas::{Decoder, Part, RecentSchema, RegistryError, Typed, View};
 use ottla_schema::typed::Reader;
 use ottla_schema::{Schema, SchemaType};
@@ -47,6 +47,8 @@ pub(crate) struct Resolved<'a> {
     bytes: Option<&'a [u8]>,
     /// In an upsert table, the effect of a value without a schema.
     pub plain_effect: Option<Effect>,
+    /// The time of its event.
+    pub plain_time_ns: Option<i64>,
     /// Whether the value's schema is the schema file.
     pub is_from_file: bool,
     is_inferred: bool,
@@ -130,6 +132,7 @@ impl<'a> Resolver<'a> {
             value,
             bytes: record.value,
             plain_effect: None,
+            plain_time_ns: None,
             is_from_file,
             is_inferred: false,
         };
@@ -225,9 +228,9 @@ impl<'r> Resolved<'r> {
         };
         let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         match changes::of_plain(json) {
-            Ok((effect, row)) => {
+            Ok(RowChange { effect, row, time_ns }) => {
                 *body = if row.len() < json.len() { row } else { body };
-                (self.bytes, self.plain_effect) = (Some(*body), Some(effect));
+                (self.bytes, self.plain_effect, self.plain_time_ns) = (Some(*body), Some(effect), time_ns);
             }
             Err(reason) => self.value = View::Undecodable(reason),
         }

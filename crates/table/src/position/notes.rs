@@ -49,14 +49,36 @@ pub struct UpsertNotes {
     /// The first key that is not text decides.
     pub keys: Option<KeyKind>,
     pub keyless_records: u64,
-    /// The number of rows that were written without a value for which Debezium had sent its placeholder.
-    pub partial_rows: u64,
+    /// The fields of the first key that had any, and those of the first key that had others.
+    pub key_fields: Option<KeyFields>,
+    pub other_key_fields: Option<KeyFields>,
+    /// The number of current rows that have a `kafka_error`.
+    pub error_rows: u64,
+    /// Whether some of those may lack a value for which Debezium had sent its placeholder.
+    pub has_partial_rows: bool,
+    /// The number of values without a schema that were written with that placeholder in their text.
+    pub partial_texts: u64,
     /// Whether a record has replaced or deleted a row from another partition.
     pub has_moved_keys: bool,
+    /// Whether nothing showed which of two such records was the later one.
+    pub has_tied_keys: bool,
     /// Whether a row of one of Debezium's snapshots has replaced a row.
     pub has_second_snapshot: bool,
-    /// The partition and timestamp of the last truncation of the source table.
-    pub truncated: Option<(i32, i64)>,
+    pub truncation: Option<Truncation>,
+    /// Why a tombstone may be lost. It is stored, so that raising `delete.retention.ms` does not end the pause.
+    pub missed_tombstone: Option<String>,
+}
+
+/// By name, whether the field's value is text; `None` if it is null.
+pub type KeyFields = BTreeMap<String, Option<bool>>;
+
+/// The record of the source table's last truncation.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Truncation {
+    pub partition: i32,
+    pub timestamp_ms: i64,
+    /// When Debezium has processed it.
+    pub time_ns: Option<i64>,
 }
 
 /// How an upsert table compares the keys that are not text.

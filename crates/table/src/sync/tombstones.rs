@@ -9,7 +9,6 @@ use ottla_admin::units::duration_text;
 use crate::catalog::TableError;
 use crate::commit::planted::Bug;
 use crate::source::{Gap, Log, Source};
-use crate::upsert::NEW_TABLE;
 
 /// An idle table commits this often, so that the time is recent when its writer stops.
 pub(super) const IDLE_COMMIT_MS: i64 = 6 * 60 * 60 * 1000;
@@ -47,6 +46,8 @@ impl TombstoneWatch {
         self.complete_ms
     }
 
+    /// Returns why the gap may have had a tombstone that the table needs, if it may.
+    ///
     /// `newest_ms` is the highest timestamp that the table has read from the gap's partition.
     pub async fn check(
         &mut self,
@@ -55,29 +56,26 @@ impl TombstoneWatch {
         gap: Gap,
         newest_ms: Option<i64>,
         now_ms: i64,
-    ) -> Result<(), TableError> {
+    ) -> Result<Option<String>, TableError> {
         // A writer that never catches up still knows that the gap is younger than the records before it.
         let earlier_ms = [gap.after_ms, newest_ms].into_iter().flatten().filter(|ms| *ms <= now_ms);
         let age_ms = now_ms - earlier_ms.fold(self.complete_ms, i64::max);
         if self.is_first_load && age_ms < FIRST_LOAD_MS {
-            return Ok(());
+            return Ok(None);
         }
         let retention_ms = match self.retention_ms {
             Some(known) => known,
             None => *self.retention_ms.insert(source.tombstone_retention_ms(log.topic).await?),
         };
         if age_ms < retention_ms || Bug::IgnoredTombstoneExpiry.is_planted() {
-            return Ok(());
+            return Ok(None);
         }
-        Err(TableError::paused(
-            format!(
-                "compaction has removed offset {} of {log} before it was read, and it may have been a tombstone, \
-                 because the table is {} behind and delete.retention.ms is {}",
-                gap.offset,
-                duration_text(age_ms.unsigned_abs()),
-                duration_text(retention_ms.unsigned_abs())
-            ),
-            &format!("the table may have rows of deleted keys, so {NEW_TABLE}"),
-        ))
+        Ok(Some(format!(
+            "compaction has removed offset {} of {log} before it was read, and it may have been a tombstone, \
+                 because the table was {} behind and delete.retention.ms was {}",
+            gap.offset,
+            duration_text(age_ms.unsigned_abs()),
+            duration_text(retention_ms.unsigned_abs())
+        )))
     }
 }

@@ -11,7 +11,7 @@ use super::turn::{TURN_MAX, Turn};
 use crate::catalog::TableError;
 use crate::position::{Advance, ReadRecords};
 use crate::source::{Interleaver, Queue, SourceRecord, checksum};
-use crate::upsert::{Change, IndexMemory, Upserter};
+use crate::upsert::{Change, IndexMemory, Upserter, check_tombstones};
 
 /// What the writer of an upsert table keeps between commits.
 pub(super) struct Upserting {
@@ -49,7 +49,7 @@ impl Turn<'_> {
         self.failure = self.failure.take().or(upserting.upserter.check_memory().err());
 
         // Debezium writes no keys for a source table without a primary key. The table would simply stay empty.
-        let notes = upserting.upserter.notes();
+        let notes = &upserting.upserter.notes;
         if notes.keyless_records > 0 && !notes.has_keys {
             let remedy = "--upsert requires keys; without it, start a new table with --table NAME";
             self.failure.get_or_insert(TableError::paused("none of the records has a key", remedy));
@@ -100,7 +100,8 @@ impl Turn<'_> {
                 self.position.notes().newest.get(&queue.partition).map(|(_, newest_ms)| *newest_ms);
             let now_ms = self.shared.tables.warehouse.host.now_ms();
             let check = Box::pin(upserting.tombstones.check(source, log, gap, newest_ms, now_ms));
-            self.slot.wait(held, check).await?;
+            upserting.upserter.notes.missed_tombstone = self.slot.wait(held, check).await?;
+            check_tombstones(&upserting.upserter.notes)?;
             queue.accept_gap();
         }
         visited
@@ -113,14 +114,12 @@ impl Turn<'_> {
         records: &Interleaver,
     ) -> Result<(), TableError> {
         let resolved = self.resolve(record).await?;
-        let is_concurrent = || {
-            let mut others =
-                self.position.notes().newest.iter().filter(|(index, _)| **index != record.partition);
-            records.is_tied() || others.any(|(_, (_, newest_ms))| *newest_ms >= record.timestamp_ms)
-        };
-        let pushed = Change::with(&resolved, upserter.notes().keys, |change| {
-            let has_row = upserter.apply(&change, is_concurrent)?;
-            Ok::<_, TableError>(has_row.then(|| self.writer.push_decoded(&change.record, &change.body)))
+        let mut pushed = None;
+        Change::with(&resolved, upserter.notes.keys, |change| {
+            let append = || {
+                matches!(pushed.insert(self.writer.push_decoded(&change.record, &change.body)), Ok(Some(_)))
+            };
+            upserter.apply(&change, || records.is_tied(), append)
         })?;
         pushed.map_or(Ok(()), |pushed| self.count_row(record, &resolved, pushed))
     }

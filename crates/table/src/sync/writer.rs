@@ -20,7 +20,7 @@ use crate::commit::{Opening, Outcome, Table};
 use crate::continuity::{Survey, check_complete, is_same_topic};
 use crate::position::{Position, UpsertNotes};
 use crate::source::SourceTopic;
-use crate::upsert::RowChanges;
+use crate::upsert::{RowChanges, check_tombstones};
 use crate::warnings;
 
 /// An idle table is reloaded this often, to notice a rollback or another writer.
@@ -200,9 +200,10 @@ impl TableWriter {
             unreachable!("the table has been loaded, and is an upsert table")
         };
         let stored = round.append.position.notes().upsert.clone().unwrap_or_default();
+        check_tombstones(&stored)?;
         upserting.tombstones.begin_round(stored.complete_ms, stored.rows > 0, surveyed_ms);
         if !round.remaining.is_empty() {
-            upserting.upserter.load(table).await?;
+            upserting.upserter.load(table, &round.append.position).await?;
             round.read(&self.shared, topic, table, Some(upserting)).await;
         }
         if round.remaining.is_empty() && round.error.is_none() {

@@ -1,6 +1,6 @@
 //! A record as a change of its key's row.
 
-use ottla_admin::changes::{self, Effect};
+use ottla_admin::changes::{self, Effect, RowChange};
 use ottla_admin::schemas::View;
 use ottla_schema::typed::Value;
 
@@ -13,6 +13,10 @@ pub(crate) struct Change<'a> {
     pub record: Record<'a>,
     /// The row, without Debezium's envelope.
     pub body: Body<'a>,
+    /// When Debezium has processed the event.
+    pub time_ns: Option<i64>,
+    /// The decoded key, if it has a schema.
+    pub key: Option<&'a Value<'a>>,
     /// `None` if the key is text, which suits tables of either kind.
     pub key_kind: Option<KeyKind>,
     /// Whether the row lacks a value for which Debezium has sent its placeholder.
@@ -37,24 +41,30 @@ impl Change<'_> {
             (Some(Key::Binary(_)), _) | (Some(_), View::Undecodable(_)) => Some(KeyKind::Bytes),
             _ => (record.key_json.is_some() && !is_envelope).then_some(KeyKind::Decoded),
         };
-        let (effect, mut body) = unwrap(record.decode());
+        let RowChange { effect, row: mut body, time_ns } = unwrap(record.decode());
         let effect = resolved.plain_effect.filter(|it| *it != Effect::Write).unwrap_or(effect);
         let is_partial = remove_placeholders(&mut body);
-        take(Change { effect, record, body, key_kind, is_partial })
+        let time_ns = resolved.plain_time_ns.or(time_ns);
+        take(Change { effect, record, body, time_ns, key: decoded_key.as_ref(), key_kind, is_partial })
     }
 }
 
-fn unwrap(body: Body<'_>) -> (Effect, Body<'_>) {
+fn unwrap(body: Body<'_>) -> RowChange<Body<'_>> {
+    let without_event = |effect, row| RowChange { effect, row, time_ns: None };
     match body {
-        Body::Tombstone => (Effect::Delete, body),
-        Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => (Effect::Write, body),
+        Body::Tombstone => without_event(Effect::Delete, body),
+        Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => without_event(Effect::Write, body),
         Body::Typed { reader, root, value, has_unknown_fields, flaw } => match changes::of_value(root, value)
         {
-            Ok((effect, value)) => {
+            Ok(RowChange { effect, row: value, time_ns }) => {
                 let root = changes::row_type(root).unwrap_or(root);
-                (effect, Body::Typed { reader, root, value, has_unknown_fields, flaw })
+                RowChange {
+                    effect,
+                    row: Body::Typed { reader, root, value, has_unknown_fields, flaw },
+                    time_ns,
+                }
             }
-            Err(reason) => (Effect::Write, Body::Undecodable(reason)),
+            Err(reason) => without_event(Effect::Write, Body::Undecodable(reason)),
         },
     }
 }

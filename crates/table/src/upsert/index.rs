@@ -3,7 +3,7 @@
 //! Rows are numbered across all data files, and a file has a range of these numbers. An entry whose number is in
 //! no file's range is outdated, so a file can be forgotten without a search for its keys.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, Hash, Hasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,6 +22,9 @@ const BUCKET_BYTES: usize = size_of::<(KeyHash, Entry)>() + 1;
 /// Beyond this, the rows are numbered again, which leaves enough numbers for any commit.
 const NUMBERS_MAX: u32 = u32::MAX - (1 << 29);
 
+/// The bit of an entry that is set if its row has a `kafka_error`.
+const HAS_ERROR: u16 = 1 << 15;
+
 /// 96 bits. Among a billion keys, the probability that any two have the same hash is below 1 in 10^11.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KeyHash([u32; 3]);
@@ -36,8 +39,8 @@ struct Unhashed(u64);
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
     number: u32,
-    /// The low bits of the partition of the row's record.
-    partition: u16,
+    /// The low bits of the partition of the row's record, and [`HAS_ERROR`].
+    origin: u16,
     fingerprint: u16,
 }
 
@@ -50,6 +53,7 @@ pub(super) struct IndexedFile {
     /// The sum of [`deletion_hash`] over its deleted rows, which shows whether the table has the same ones.
     pub deletions: u64,
     keys: usize,
+    errors: u64,
     fingerprints: u64,
 }
 
@@ -108,7 +112,7 @@ impl Hasher for Unhashed {
 
 impl Entry {
     pub fn is_from(self, partition: i32) -> bool {
-        self.partition == partition as u16
+        (self.origin ^ partition as u16) & !HAS_ERROR == 0
     }
 }
 
@@ -139,6 +143,15 @@ impl Index {
     /// The sum of [`row_fingerprint`] over the rows that have not been deleted.
     pub fn fingerprints(&self) -> u64 {
         self.files.values().map(|file| file.fingerprints).sum()
+    }
+
+    /// The number of rows that have a `kafka_error`, and have not been deleted.
+    pub fn errors(&self) -> u64 {
+        self.files.values().map(|file| file.errors).sum()
+    }
+
+    pub fn hash(&self, key: Key<'_>) -> KeyHash {
+        self.hasher.hash(key)
     }
 
     pub fn files(&self) -> impl Iterator<Item = &IndexedFile> {
@@ -182,25 +195,27 @@ impl Index {
     }
 
     /// Adds the next row of the last file. Returns the entry of the key's previous row, which counts as deleted.
-    pub fn add_row(&mut self, key: Key<'_>, partition: i32, offset: i64) -> Option<Entry> {
-        let (hash, fingerprint) = (self.hasher.hash(key), row_fingerprint(partition, offset));
-        let entry = Entry { number: self.next_number, partition: partition as u16, fingerprint };
+    pub fn add_row(&mut self, hash: KeyHash, partition: i32, offset: i64, has_error: bool) -> Option<Entry> {
+        let origin = (partition as u16 & !HAS_ERROR) | (u16::from(has_error) * HAS_ERROR);
+        let fingerprint = row_fingerprint(partition, offset);
+        let entry = Entry { number: self.next_number, origin, fingerprint };
         self.skip_row();
         let file = self.last_file();
         file.keys += 1;
+        file.errors += u64::from(has_error);
         file.fingerprints += u64::from(fingerprint);
         let previous = self.shards[hash.group(SHARDS)].insert(hash, entry)?;
         delete(&mut self.files, previous)
     }
 
-    pub fn remove(&mut self, key: Key<'_>) -> Option<Entry> {
-        let hash = self.hasher.hash(key);
+    pub fn remove(&mut self, hash: KeyHash) -> Option<Entry> {
         let previous = self.shards[hash.group(SHARDS)].remove(&hash)?;
         delete(&mut self.files, previous)
     }
 
-    pub fn remove_all(&mut self) -> impl Iterator<Item = Entry> {
-        let entries = self.shards.iter_mut().flat_map(HashMap::drain);
+    pub fn remove_all_except(&mut self, kept: &HashSet<KeyHash>) -> impl Iterator<Item = Entry> {
+        let entries =
+            self.shards.iter_mut().flat_map(move |shard| shard.extract_if(move |key, _| !kept.contains(key)));
         entries.filter_map(|(_, entry)| delete(&mut self.files, entry))
     }
 
@@ -263,6 +278,7 @@ fn file_of(files: &mut BTreeMap<u32, IndexedFile>, number: u32) -> Option<(&mut 
 fn delete(files: &mut BTreeMap<u32, IndexedFile>, entry: Entry) -> Option<Entry> {
     let (file, position) = file_of(files, entry.number)?;
     file.keys -= 1;
+    file.errors -= u64::from(entry.origin & HAS_ERROR != 0);
     file.fingerprints -= u64::from(entry.fingerprint);
     file.deletions = file.deletions.wrapping_add(deletion_hash(position));
     Some(entry)

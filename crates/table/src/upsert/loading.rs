@@ -8,7 +8,7 @@ use super::index::Index;
 use crate::catalog::TableError;
 use crate::commit::planted::Bug;
 use crate::commit::{LiveFile, Table};
-use crate::data::read_keys;
+use crate::data::{KeyedRow, read_keys};
 
 /// It can be cancelled or fail at any point, but the index is only usable after it has succeeded.
 pub(super) async fn load(index: &mut Index, table: &Table) -> Result<(), TableError> {
@@ -49,11 +49,11 @@ async fn add_file(index: &mut Index, table: &Table, file: &LiveFile) -> Result<(
     let mut deleted = table.deleted_rows(file).await?.into_iter().peekable();
     let (mut position, mut repeated) = (0, None);
     index.begin_file();
-    let read = read_keys(contents, columns, &mut |partition, offset, key| {
+    let read = read_keys(contents, columns, &mut |KeyedRow { partition, offset, key, has_error }| {
         let is_deleted = deleted.next_if_eq(&position).is_some();
         position += 1;
         match key.filter(|_| !is_deleted) {
-            Some(key) if index.add_row(key, partition, offset).is_some() => {
+            Some(key) if index.add_row(index.hash(key), partition, offset, has_error).is_some() => {
                 repeated = Some((partition, offset))
             }
             Some(_) => {}

@@ -1,16 +1,17 @@
 //! Applies changes to the index, and collects the rows to delete.
 
+use std::collections::HashMap;
 use std::ops::AddAssign;
 
 use ottla_admin::changes::Effect;
 use serde::Serialize;
 
 use super::index::{Entry, Index};
-use super::{Change, IndexMemory, NEW_TABLE, loading};
+use super::{Change, IndexMemory, NEW_TABLE, Order, Ties, key_fields, loading};
 use crate::catalog::TableError;
 use crate::commit::Table;
-use crate::data::{DataError, DataFile, write_position_deletes};
-use crate::position::{KeyKind, UpsertNotes};
+use crate::data::{Body, DataError, DataFile, write_position_deletes};
+use crate::position::{KeyKind, Position, UpsertNotes};
 
 /// The field names are those of the command's JSON output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -35,7 +36,8 @@ pub(crate) struct Upserter {
     index: Index,
     /// The rows that were deleted since `begin_file`.
     deleted: Vec<Entry>,
-    notes: UpsertNotes,
+    ties: Ties,
+    pub notes: UpsertNotes,
     changes: RowChanges,
     /// Loading the index again would only exceed the limit again.
     out_of_memory: Option<TableError>,
@@ -53,13 +55,17 @@ impl Upserter {
         Upserter {
             index: Index::new(memory),
             deleted: Vec::new(),
+            ties: Ties::new(HashMap::new(), None),
             notes: UpsertNotes::default(),
             changes: RowChanges::default(),
             out_of_memory: None,
         }
     }
 
-    pub async fn load(&mut self, table: &Table) -> Result<(), TableError> {
+    pub async fn load(&mut self, table: &Table, position: &Position) -> Result<(), TableError> {
+        let newest_ms = position.notes().newest.iter().map(|(index, (_, newest_ms))| (*index, *newest_ms));
+        self.ties =
+            Ties::new(newest_ms.collect(), position.notes().upsert.as_ref().and_then(|it| it.truncation));
         self.out_of_memory.clone().map_or(Ok(()), Err)?;
         let loaded = loading::load(&mut self.index, table).await;
         if self.index.is_over_limit() {
@@ -72,10 +78,6 @@ impl Upserter {
     pub fn begin_file(&mut self, notes: UpsertNotes) {
         self.index.begin_file();
         (self.deleted, self.notes, self.changes) = (Vec::new(), notes, RowChanges::default());
-    }
-
-    pub fn notes(&self) -> &UpsertNotes {
-        &self.notes
     }
 
     /// The bytes that the deleted rows occupy until `end_file`.
@@ -91,54 +93,53 @@ impl Upserter {
         })
     }
 
-    /// Returns whether the caller must append the change's row to the file. After an error, nothing has changed.
+    /// If the change has a row, `append` must add that to the file, and return whether it has a `kafka_error`.
+    /// After an error, no row has changed.
     ///
-    /// `is_concurrent` tells whether another partition has a record that is neither clearly earlier nor later.
+    /// `is_tied` tells whether another partition's next record has the same timestamp.
     pub fn apply(
         &mut self,
         change: &Change<'_>,
-        is_concurrent: impl Fn() -> bool,
-    ) -> Result<bool, TableError> {
+        is_tied: impl FnOnce() -> bool,
+        append: impl FnOnce() -> bool,
+    ) -> Result<(), TableError> {
         let (record, notes) = (&change.record, &mut self.notes);
-        let place = || format!("the record at offset {} of partition {}", record.offset, record.partition);
-        let is_truncate = change.effect == Effect::Truncate;
-        let precedes_truncate = notes.truncated.is_some_and(|(partition, timestamp_ms)| {
-            partition != record.partition && record.timestamp_ms <= timestamp_ms
-        });
-        if precedes_truncate || (is_truncate && is_concurrent()) {
-            return Err(TableError::paused(
-                format!(
-                    "the source table was truncated, and the timestamps do not show whether {} came before \
-                     or after {}",
-                    place(),
-                    if is_truncate { "the records in other partitions" } else { "that" }
-                ),
-                &format!(
-                    "take a snapshot of the source into an empty topic with one partition, and {NEW_TABLE}"
-                ),
-            ));
+        match self.ties.since_truncation(change) {
+            Order::Later => {}
+            Order::Earlier => return Ok(()),
+            Order::Unknown => return Err(unordered_truncation(change, "that")),
         }
-        if is_truncate {
-            notes.truncated = Some((record.partition, record.timestamp_ms));
+        if change.effect == Effect::Truncate {
+            let is_ordered = change.time_ns.is_some() || !is_tied();
+            let later = is_ordered.then(|| self.ties.truncate(change)).flatten();
+            let later =
+                later.ok_or_else(|| unordered_truncation(change, "the records in other partitions"))?;
             let before = self.deleted.len();
-            self.deleted.extend(self.index.remove_all());
+            self.deleted.extend(self.index.remove_all_except(&later));
             self.changes.deleted += (self.deleted.len() - before) as u64;
-            return Ok(false);
+            notes.truncation = self.ties.truncation;
+            return Ok(());
         }
-        let Some(key) = record.stored_key() else {
+        let Some(key) = record.stored_key().map(|key| self.index.hash(key)) else {
             notes.keyless_records += 1;
-            return Ok(false);
+            return Ok(());
         };
         if (notes.keys, change.key_kind) == (Some(KeyKind::Decoded), Some(KeyKind::Bytes)) {
             return Err(TableError::paused(
-                format!("the key of {} cannot be decoded, unlike the earlier keys", place()),
+                format!("the key of {} cannot be decoded, unlike the earlier keys", place(change)),
                 &format!("restore its schema or correct --registry; if the keys have changed, {NEW_TABLE}"),
             ));
         }
         (notes.keys, notes.has_keys) = (notes.keys.or(change.key_kind), true);
+        key_fields::observe(change, notes);
+        match self.ties.add(key, change) {
+            Order::Later => {}
+            Order::Earlier => return Ok(()),
+            Order::Unknown => notes.has_tied_keys = true,
+        }
         let has_row = change.effect != Effect::Delete;
         let previous = match has_row {
-            true => self.index.add_row(key, record.partition, record.offset),
+            true => self.index.add_row(key, record.partition, record.offset, append()),
             false => self.index.remove(key),
         };
         match (has_row, previous) {
@@ -147,11 +148,19 @@ impl Upserter {
             (false, Some(_)) => self.changes.deleted += 1,
             (false, None) => {}
         }
-        notes.partial_rows += u64::from(has_row && change.is_partial);
-        notes.has_moved_keys |= previous.is_some_and(|row| !row.is_from(record.partition));
+        match change.body {
+            _ if !has_row || !change.is_partial => {}
+            Body::Plain(_) => notes.partial_texts += 1,
+            _ => notes.has_partial_rows = true,
+        }
+        if let Some(row) = previous.filter(|row| !row.is_from(record.partition)) {
+            notes.has_moved_keys = true;
+            // The record has come late, for example from behind an open transaction.
+            notes.has_tied_keys |= self.ties.is_overtaken(change, |index| row.is_from(index));
+        }
         notes.has_second_snapshot |= previous.is_some() && change.effect == Effect::Snapshot;
         self.deleted.extend(previous);
-        Ok(has_row)
+        Ok(())
     }
 
     /// `written` has the path and the number of rows of the data file, unless it would be empty.
@@ -162,6 +171,22 @@ impl Upserter {
         let positions = self.index.locate(std::mem::take(&mut self.deleted));
         let file = (!positions.is_empty()).then(|| write_position_deletes(&positions)).transpose()?;
         (self.notes.rows, self.notes.fingerprints) = (self.index.keys() as u64, self.index.fingerprints());
+        self.notes.error_rows = self.index.errors();
+        self.notes.has_partial_rows &= self.notes.error_rows > 0;
         Ok(Deletions { file, notes: self.notes.clone(), changes: self.changes })
     }
+}
+
+fn place(Change { record, .. }: &Change<'_>) -> String {
+    format!("the record at offset {} of partition {}", record.offset, record.partition)
+}
+
+fn unordered_truncation(change: &Change<'_>, other: &str) -> TableError {
+    TableError::paused(
+        format!(
+            "the source table was truncated, and the timestamps do not show whether {} came before or after {other}",
+            place(change)
+        ),
+        &format!("take a snapshot of the source into an empty topic with one partition, and {NEW_TABLE}"),
+    )
 }

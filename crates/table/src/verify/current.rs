@@ -14,7 +14,7 @@ use crate::data::{Row, Verdict, Verifier, read_keys};
 use crate::decoding::{Decoding, Resolved};
 use crate::position::Position;
 use crate::source::{Bounds, Interleaver, Source, SourceTopic};
-use crate::upsert::{Change, KeyHash, KeyHasher};
+use crate::upsert::{Change, KeyHash, KeyHasher, Order, Ties};
 
 /// The number of rows in a group. Its hash table needs about 200 MiB.
 const GROUP_ROWS: u64 = 1_700_000;
@@ -54,6 +54,7 @@ struct Group {
     hasher: KeyHasher,
     keys: HashMap<KeyHash, KeyState>,
     verifier: Verifier,
+    ties: Ties,
 }
 
 impl CurrentRows<'_> {
@@ -65,7 +66,14 @@ impl CurrentRows<'_> {
         let (count, verifier) =
             (rows.div_ceil(GROUP_ROWS).max(1), Verifier::new(self.table.state.columns.clone()));
         let (hasher, keys) = (KeyHasher::default(), HashMap::new());
-        let mut group = Group { number: 0, count: count as usize, hasher, keys, verifier };
+        let mut group = Group {
+            number: 0,
+            count: count as usize,
+            hasher,
+            keys,
+            verifier,
+            ties: Ties::new(HashMap::new(), None),
+        };
         while group.number < group.count {
             for file in &files {
                 self.add_rows(&mut group, file, counts).await?;
@@ -80,7 +88,7 @@ impl CurrentRows<'_> {
             }
             differences.sort_unstable();
             differences.into_iter().for_each(|(place, text)| counts.example(self.topic, place, text));
-            group.number += 1;
+            (group.number, group.ties) = (group.number + 1, Ties::new(HashMap::new(), None));
         }
         Ok(())
     }
@@ -94,8 +102,8 @@ impl CurrentRows<'_> {
         let (deleted, contents) = (self.table.deleted_rows(file).await?, self.table.read(file).await?);
         let unreadable = |error| TableError::Retry(format!("cannot read {}: {error}", file.path));
         let mut hashes = Vec::new();
-        read_keys(contents.clone(), &self.table.state.columns, &mut |_, _, key| {
-            hashes.push(key.map(|key| group.hasher.hash(key)));
+        read_keys(contents.clone(), &self.table.state.columns, &mut |row| {
+            hashes.push(row.key.map(|key| group.hasher.hash(key)));
         })
         .map_err(unreadable)?;
         let read = group.verifier.read(contents, &mut |position, row| {
@@ -148,14 +156,22 @@ impl CurrentRows<'_> {
 impl Group {
     /// Returns the key and the row if the row is from this record, but does not match it.
     fn apply(&mut self, change: Change<'_>) -> Result<Option<(KeyHash, Row)>, TableError> {
-        let Change { effect, record, body, .. } = change;
+        let (effect, record) = (change.effect, change.record);
         let place = (record.partition, record.offset);
+        if self.ties.since_truncation(&change) == Order::Earlier {
+            return Ok(None);
+        }
         if effect == Effect::Truncate {
-            self.keys.retain(|_, state| state.supersede(place, Finding::Deleted(place)));
+            let later = self.ties.truncate(&change).unwrap_or_default();
+            self.keys
+                .retain(|key, state| later.contains(key) || state.supersede(place, Finding::Deleted(place)));
             return Ok(None);
         }
         let hash = record.stored_key().map(|key| self.hasher.hash(key));
         let Some(hash) = hash.filter(|hash| hash.group(self.count) == self.number) else { return Ok(None) };
+        if self.ties.add(hash, &change) == Order::Earlier {
+            return Ok(None);
+        }
         let state = self.keys.entry(hash).or_insert(KeyState { row: None, finding: Finding::Written(place) });
         match state.row {
             _ if effect == Effect::Delete => {
@@ -164,7 +180,7 @@ impl Group {
                 }
             }
             Some(row) if (row.partition, row.offset) == place => {
-                state.finding = match self.verifier.compare_decoded(&row, &record, body)? {
+                state.finding = match self.verifier.compare_decoded(&row, &record, change.body)? {
                     Verdict::Same => Finding::Same,
                     Verdict::Unverifiable(_) => Finding::Unverifiable,
                     Verdict::Differs(_) => Finding::Altered,

@@ -18,6 +18,7 @@ use crate::continuity::{BreakKind, Survey, check_complete};
 use crate::decoding::Decoding;
 use crate::source::SourceTopic;
 use crate::tables::Tables;
+use crate::upsert::check_tombstones;
 use crate::warnings;
 
 /// The field names are those of the command's JSON output.
@@ -125,13 +126,8 @@ async fn compare(
     ] {
         result.notes.extend((count > 0).then(|| format!("not compared: {} {reason}", counted(count, noun))));
     }
-    if result.counts.incomplete > 0 {
-        let rows = counted(result.counts.incomplete, "row");
-        result
-            .notes
-            .push(format!("incomplete: {rows} with a kafka_error, which lack some or all of their values"));
-    }
     result.notes.extend(warnings::of(&table.state).into_iter().map(|warning| warning.text));
     compared?;
+    survey.position.notes().upsert.as_ref().map_or(Ok(()), check_tombstones)?;
     survey.error.or(survey.broken.map(|broken| broken.pause())).map_or(Ok(()), Err)
 }

@@ -28,6 +28,15 @@ fn at(mut record: Value, partition: i32, timestamp_ms: i64) -> Value {
     record
 }
 
+/// Adds the time at which Debezium has processed the event, and removes the event's schema.
+fn processed(mut record: Value, time_ns: i64) -> Value {
+    let envelope: Value = serde_json::from_str(record["value"].as_str().expect("text")).expect("JSON");
+    let mut event = envelope["payload"].clone();
+    event["ts_ns"] = time_ns.into();
+    record["value"] = event.to_string().into();
+    record
+}
+
 impl Lake {
     fn send(&self, records: impl IntoIterator<Item = Value>) {
         let lines: String = records.into_iter().map(|record| format!("{record}\n")).collect();
@@ -101,7 +110,11 @@ fn a_key_that_has_moved_to_another_partition_keeps_its_latest_record() {
         history.into_iter().zip(1..).map(|((op, id, partition), ms)| at(change(op, id), partition, ms));
     assert_eq!(lake.upsert(records), json!([4, 0, 3]));
     lake.assert_exact("t", 1, 0);
-    assert!(lake.warnings().contains("several partitions"));
+    assert!(lake.warnings().contains("several partitions") && !lake.warnings().contains("out of order"));
+
+    lake.upsert([at(change("u", 3), 0, 5)]);
+    assert!(lake.warnings().contains("out of order"));
+    assert_eq!(lake.table("verify t", 1)["altered"], 1);
 }
 
 #[test]
@@ -120,6 +133,44 @@ fn a_truncation_is_applied_unless_its_order_is_unknown() {
 }
 
 #[test]
+fn the_times_of_events_order_those_of_one_millisecond() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "-p 3");
+    let in_order = |ms, events: Vec<(Value, i32)>| {
+        events
+            .into_iter()
+            .zip(ms * 100..)
+            .map(move |((record, partition), ns)| at(processed(record, ns), partition, ms))
+    };
+    // Key 1 is deleted in partition 2 and returns in partition 0, where key 2 is deleted.
+    let events = vec![(change("d", 1), 2), (change("c", 2), 2), (change("c", 1), 0), (change("d", 2), 0)];
+    let tombstone = at(json!({"key": key("int32", 1), "value": null}), 2, 1);
+    assert_eq!(lake.upsert(in_order(1, events).chain([tombstone])), json!([1, 0, 0]));
+    lake.assert_exact("t", 1, 0);
+
+    let truncation = (event("t", None, ""), 1);
+    let events =
+        vec![(change("c", 3), 0), (change("c", 4), 2), truncation, (change("c", 5), 0), (change("c", 6), 2)];
+    assert_eq!(lake.upsert(in_order(2, events)), json!([3, 0, 2]));
+    lake.assert_exact("t", 2, 0);
+    assert_eq!(lake.warnings(), "[]");
+
+    lake.upsert([at(change("u", 5), 0, 3), at(change("u", 5), 1, 3)]);
+    assert!(lake.warnings().contains("with the same timestamp"));
+}
+
+#[test]
+fn keys_with_other_fields_are_reported() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let record = |key: Value| json!({"key": key.to_string(), "value": "text"});
+    lake.upsert([json!({"id": 1}), json!({"id": null}), json!({"id": 2, "region": null})].map(record));
+    assert_eq!(lake.warnings(), "[]");
+    lake.upsert([record(json!({"id": 1, "region": "north"}))]);
+    assert!(lake.warnings().contains("from id to id, region (text)"));
+}
+
+#[test]
 fn records_that_cannot_give_the_row_of_the_source_are_reported() {
     let broker = options().start();
     let lake = lake_with_topic(&broker, "");
@@ -130,10 +181,17 @@ fn records_that_cannot_give_the_row_of_the_source_are_reported() {
     let placeholder = event("u", Some(key("int32", 1)), "__debezium_unavailable_value");
     assert_eq!(lake.upsert([placeholder, damaged, change("r", 3)]), json!([0, 3, 0]));
     let warnings = lake.warnings();
-    for part in ["1 record without a key", "REPLICA IDENTITY FULL", "another snapshot"] {
+    for part in
+        ["1 record without a key", "REPLICA IDENTITY FULL", "another snapshot", "2 rows with a kafka_error"]
+    {
         assert!(warnings.contains(part), "{warnings}");
     }
     assert_eq!(fields(&lake.table("verify t", 0), "matched incomplete"), json!([3, 2]));
+
+    lake.upsert([change("u", 1)]);
+    assert_eq!(lake.table("status t", 0)["bad_rows"], 1);
+    lake.upsert([change("d", 2)]);
+    assert!(!lake.warnings().contains("kafka_error") && !lake.warnings().contains("REPLICA"));
 }
 
 #[test]
@@ -169,6 +227,10 @@ fn compaction_pauses_a_table_only_if_a_tombstone_may_have_expired() {
     lake.ottla("topic alter t -c delete.retention.ms=1 --yes");
     compact_up_to("5");
     lake.assert_paused("", "may have been a tombstone");
+    lake.ottla("topic alter t -c delete.retention.ms=1d --yes");
+    lake.assert_paused("", "may have been a tombstone");
+    assert_eq!(lake.table("status t", 1)["state"], "paused");
+    lake.table("verify t", 1);
     lake.table("sync t --once --upsert --table new", 0);
     lake.assert_exact("t --table new", 1, 0);
 }
