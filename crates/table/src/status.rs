@@ -14,7 +14,7 @@ pub use crate::lag_group::TableState;
 use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
 use crate::source::{Cursor, Listing, SourceTopic};
 use crate::tables::Tables;
-use crate::upsert::check_tombstones;
+use crate::upsert::{check_keys, check_tombstones};
 use crate::warnings;
 
 const CONCURRENT_TABLES: usize = 16;
@@ -143,7 +143,7 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
         status.retention_left_ms = (broken.kind == BreakKind::Gap).then_some(0);
         return Err(broken.pause());
     }
-    notes.upsert.as_ref().map_or(Ok(()), check_tombstones)?;
+    notes.upsert.as_ref().map_or(Ok(()), |it| check_tombstones(it).and(check_keys(it)))?;
     // This user's failure to read the topic does not mean that the writer is paused.
     let unknown = |error: TableError| TableError::Retry(format!("the lag is unknown: {error}"));
     let (lag, age_ms) = measure_lag(tables, topic, &survey).await.map_err(unknown)?;

@@ -34,9 +34,17 @@ impl Warning {
 pub(crate) fn of(state: &State) -> Vec<Warning> {
     let mut warnings = of_columns(&state.columns);
     warnings.extend(of_inference(&state.decoding.inferred));
-    warnings.extend(state.findings.iter().flat_map(of_findings));
-    warnings.extend(state.position.iter().flat_map(of_upserts));
+    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, state.is_upsert)));
     warnings
+        .extend(state.position.iter().flat_map(|position| of_upserts(position, has_rewritten_keys(state))));
+    warnings
+}
+
+/// Whether an upsert table's keys have changed their bytes or their partitions. Compaction then keeps a key's old
+/// record for ever, also after its tombstone has expired.
+pub(crate) fn has_rewritten_keys(state: &State) -> bool {
+    let notes = state.position.as_ref().and_then(|position| position.notes().upsert.as_ref());
+    notes.is_some_and(|notes| notes.has_moved_keys) || state.findings.iter().any(|it| it.has_mixed_keys)
 }
 
 pub(crate) fn of_columns(columns: &Columns) -> Vec<Warning> {
@@ -82,14 +90,14 @@ pub(crate) fn of_inference(inferred: &Inferred) -> Vec<Warning> {
     full.into_iter().chain(omitted).map(Warning::constant).collect()
 }
 
-fn of_findings(findings: &Findings) -> Vec<Warning> {
+fn of_findings(findings: &Findings, is_upsert: bool) -> Vec<Warning> {
     let misfits = findings.misfit_columns.iter().map(|name| {
         format!("column {name} is null where a value did not fit its type; those rows have kafka_error and kafka_raw")
     });
     let merged = findings.merged_branches.iter().map(|names| {
         format!("equal values of a union now share a column, so new values have moved from {names}")
     });
-    let keys = findings.has_mixed_keys.then(|| {
+    let keys = (findings.has_mixed_keys && !is_upsert).then(|| {
         "equal keys may differ in their bytes, because their schema id, Connect schema or JSON format has changed; \
          a query that compares kafka_key_raw or kafka_key can take one key for two"
             .to_owned()
@@ -110,7 +118,7 @@ fn listed(names: &[&str]) -> String {
     if names.len() > NAMES_MAX { format!("{shown} and {} more", names.len() - NAMES_MAX) } else { shown }
 }
 
-fn of_upserts(position: &Position) -> Vec<Warning> {
+fn of_upserts(position: &Position, has_rewritten_keys: bool) -> Vec<Warning> {
     let Some(notes) = &position.notes().upsert else { return Vec::new() };
     let key_fields = |fields: &Option<KeyFields>| {
         let fields = fields.iter().flatten();
@@ -125,6 +133,13 @@ fn of_upserts(position: &Position) -> Vec<Warning> {
             position.partitions().values().any(|at| at.first_offset > 0),
             "the topic's first records had been deleted before the table was created, so a key without a later \
              record has no row"
+                .to_owned(),
+        ),
+        (
+            "returned",
+            notes.began_compacted && has_rewritten_keys,
+            "the table was created from a compacted topic whose keys have changed their schema or partition, so it \
+             may have rows for keys that were deleted before that"
                 .to_owned(),
         ),
         (

@@ -102,7 +102,10 @@ fn summary(result: &Verification) -> String {
     if result.error.is_some() && matched + missing + duplicate + altered + unexpected == 0 {
         return format!("{}: FAILED", result.topic);
     }
-    let verdict = match (result.is_success(), result.counts.undecodable + result.counts.incomplete) {
+    let verdict = match (
+        result.is_success(),
+        result.counts.undecodable + result.counts.incomplete + result.counts.uncertain,
+    ) {
         (true, 0) => "ok",
         (true, _) => "ok (incomplete)",
         (false, _) => "FAILED",

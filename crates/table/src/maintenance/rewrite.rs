@@ -29,13 +29,20 @@ struct Replacement {
 impl Table {
     /// Returns whether there may be more to rewrite.
     pub(super) async fn rewrite(&mut self) -> Result<bool, TableError> {
+        // Commits wait for the lock, so it must not be held while other tables are merged.
+        let _permit = self.warehouse.merges.clone().acquire_owned().await;
         let _exclusive = self.rewriting.clone().lock_owned().await;
         self.refresh().await?;
         let files = self.scan().await?;
         let mut groups = self.plan_rewrite(&files).await?.into_iter();
         let (mut replacement, mut bytes) = (Replacement::default(), 0);
+        let mut failure = None;
         for group in groups.by_ref() {
-            replacement.added.extend(self.rewrite_files(&group).await?);
+            // A damaged or missing file must not keep the deletes and the manifests from being merged.
+            let Ok(output) = self.rewrite_files(&group).await.map_err(|error| failure = Some(error)) else {
+                continue;
+            };
+            replacement.added.extend(output);
             replacement.removed.extend(group.iter().map(|file| file.path.clone()));
             bytes += group.iter().map(|file| file.bytes).sum::<u64>();
             if bytes >= PASS_BYTES_MAX {
@@ -44,7 +51,8 @@ impl Table {
         }
         let remaining = files.iter().filter(|file| !replacement.removed.contains(&file.path));
         self.rewrite_deletes(&remaining.map(|file| file.path.as_str()).collect(), &mut replacement).await?;
-        Ok(self.replace(&replacement).await? && groups.len() > 0)
+        let has_changed = self.replace(&replacement).await?;
+        failure.map_or(Ok(has_changed && groups.len() > 0), Err)
     }
 
     async fn plan_rewrite<'a>(&self, files: &'a [LiveFile]) -> Result<Vec<Vec<&'a LiveFile>>, TableError> {
@@ -74,7 +82,6 @@ impl Table {
 
     /// Returns `None` if all rows are deleted.
     async fn rewrite_files(&self, group: &[&LiveFile]) -> Result<Option<StagedFile>, TableError> {
-        let _permit = self.warehouse.merges.acquire().await;
         let (mut merger, mut rows) = (Merger::new(self.state.columns.schema(), None)?, 0);
         for file in group {
             let mut deleted = self.deleted_rows(file).await?;

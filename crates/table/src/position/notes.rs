@@ -62,6 +62,8 @@ pub struct UpsertNotes {
     pub has_moved_keys: bool,
     /// Whether nothing showed which of two such records was the later one.
     pub has_tied_keys: bool,
+    /// Whether compaction had removed records before the table first caught up.
+    pub began_compacted: bool,
     /// Whether a row of one of Debezium's snapshots has replaced a row.
     pub has_second_snapshot: bool,
     pub truncation: Option<Truncation>,

@@ -10,11 +10,13 @@ use crate::catalog::TableError;
 use crate::commit::planted::Bug;
 
 /// The bytes that all queues buffer together, and the bounds of one queue's share.
-const BYTES_MAX: usize = 16 << 20;
+const SMALL_BYTES: usize = 16 << 20;
+const LARGE_BYTES: usize = 96 << 20;
 const SHARE_BYTES_MIN: usize = 64 << 10;
-const SHARE_BYTES_MAX: usize = 2 << 20;
-/// A fetch is smaller than its queue, because its records may be compressed.
-const EXPANSION: usize = 4;
+const SHARE_BYTES_MAX: usize = 8 << 20;
+/// A fetch is much smaller than its queue, because its records may be compressed, and it has at least one whole
+/// batch. What does not fit is fetched again.
+const EXPANSION: usize = 16;
 
 pub(crate) struct Interleaver {
     queues: Vec<Queue>,
@@ -63,7 +65,8 @@ struct Buffered {
 }
 
 impl Interleaver {
-    pub fn new(unread: impl Iterator<Item = (i32, Range<i64>)>) -> Interleaver {
+    /// `is_large` allows more memory, for a backlog.
+    pub fn new(unread: impl Iterator<Item = (i32, Range<i64>)>, is_large: bool) -> Interleaver {
         let queues = unread.filter(|(_, offsets)| !offsets.is_empty());
         let mut queues = Vec::from_iter(queues.map(|(partition, offsets)| Queue {
             partition,
@@ -72,7 +75,8 @@ impl Interleaver {
         }));
         // Of records with the same timestamp, the one in the higher partition counts as later.
         queues.sort_unstable_by_key(|queue| queue.partition);
-        let share_bytes = (BYTES_MAX / queues.len().max(1)).clamp(SHARE_BYTES_MIN, SHARE_BYTES_MAX);
+        let bytes_max = if is_large { LARGE_BYTES } else { SMALL_BYTES };
+        let share_bytes = (bytes_max / queues.len().max(1)).clamp(SHARE_BYTES_MIN, SHARE_BYTES_MAX);
         Interleaver { empty: (0..queues.len()).collect(), queues, heads: BinaryHeap::new(), share_bytes }
     }
 
@@ -81,7 +85,7 @@ impl Interleaver {
     }
 
     pub fn memory(&self) -> usize {
-        self.share_bytes * self.queues.len()
+        self.queues.iter().map(|queue| queue.buffer.bytes.capacity()).sum()
     }
 
     /// A queue into which the caller must fetch, before the next record is known.

@@ -11,7 +11,7 @@ use crate::commit::planted::Bug;
 use crate::source::{Gap, Log, Source};
 
 /// An idle table commits this often, so that the time is recent when its writer stops.
-pub(super) const IDLE_COMMIT_MS: i64 = 6 * 60 * 60 * 1000;
+pub(super) const IDLE_COMMIT_MS: i64 = 60 * 60 * 1000;
 /// A new table may take this long to catch up. Otherwise a very short retention would rule out any table.
 const FIRST_LOAD_MS: i64 = 60 * 60 * 1000;
 
@@ -37,9 +37,13 @@ impl TombstoneWatch {
         (self.complete_ms, self.is_first_load) = (self.complete_ms.max(time_ms), false);
     }
 
-    /// Another engine or writer has changed the table, which may now lack records that it once had.
+    /// The table may lack records that this writer has read, after a rollback or a commit that was given up.
     pub fn forget(&mut self) {
         *self = TombstoneWatch::default();
+    }
+
+    pub fn is_first_load(&self) -> bool {
+        self.is_first_load
     }
 
     pub fn complete_ms(&self) -> i64 {

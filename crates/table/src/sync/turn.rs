@@ -126,6 +126,10 @@ impl<'a> Turn<'a> {
             || self.shared.is_out_of_time()
     }
 
+    pub fn is_large(&self) -> bool {
+        self.bytes_max == LARGE_BYTES
+    }
+
     pub fn held_bytes(&self) -> usize {
         self.writer.memory() + self.other_bytes
     }
@@ -187,10 +191,14 @@ impl<'a> Turn<'a> {
     async fn add_row(&mut self, record: &SourceRecord<'_>) -> Result<(), TableError> {
         let resolved = self.resolve(record).await?;
         let pushed = resolved.decode(|row| self.writer.push(row));
+        self.observe_key(record, &resolved);
+        self.count_row(record, &resolved, pushed)
+    }
+
+    pub fn observe_key(&mut self, record: &SourceRecord<'_>, resolved: &Resolved<'_>) {
         if let Some(key) = record.key {
             self.keys.observe(key, &resolved.key, &mut self.remembered.findings);
         }
-        self.count_row(record, &resolved, pushed)
     }
 
     /// Looks up the schemas of a record that is about to be written.

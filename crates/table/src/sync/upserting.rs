@@ -35,8 +35,8 @@ impl Turn<'_> {
     ) {
         upserting.upserter.begin_file(self.position.notes().upsert.clone().unwrap_or_default());
         let next_offset = |turn: &Turn<'_>, index: i32| turn.position.partitions()[&index].next_offset;
-        let mut records =
-            Interleaver::new(remaining.iter().map(|&(index, end)| (index, next_offset(self, index)..end)));
+        let unread = remaining.iter().map(|&(index, end)| (index, next_offset(self, index)..end));
+        let mut records = Interleaver::new(unread, self.is_large());
         let read = self.apply_all(upserting, &mut records).await;
         for (index, cursor) in records.drained() {
             self.pass(
@@ -47,13 +47,6 @@ impl Turn<'_> {
         remaining.retain(|&(index, end)| read.is_ok() && next_offset(self, index) < end);
         *error = read.err().or(error.take());
         self.failure = self.failure.take().or(upserting.upserter.check_memory().err());
-
-        // Debezium writes no keys for a source table without a primary key. The table would simply stay empty.
-        let notes = &upserting.upserter.notes;
-        if notes.keyless_records > 0 && !notes.has_keys {
-            let remedy = "--upsert requires keys; without it, start a new table with --table NAME";
-            self.failure.get_or_insert(TableError::paused("none of the records has a key", remedy));
-        }
     }
 
     async fn apply_all(
@@ -62,13 +55,13 @@ impl Turn<'_> {
         records: &mut Interleaver,
     ) -> Result<(), TableError> {
         let (fetch_bytes, mut has_begun) = (records.fetch_bytes(), false);
-        self.other_bytes = records.memory();
         while !self.is_over() {
             while let Some(queue) = records.starving() {
                 self.fill(upserting, queue, fetch_bytes).await?;
             }
             // The first fetches of many partitions must leave time to use them.
             if !std::mem::replace(&mut has_begun, true) {
+                self.other_bytes += records.memory();
                 self.deadline = Instant::now() + TURN_MAX;
             }
             let Some(record) = records.peek() else { break };
@@ -102,6 +95,7 @@ impl Turn<'_> {
             let check = Box::pin(upserting.tombstones.check(source, log, gap, newest_ms, now_ms));
             upserting.upserter.notes.missed_tombstone = self.slot.wait(held, check).await?;
             check_tombstones(&upserting.upserter.notes)?;
+            upserting.upserter.notes.began_compacted |= upserting.tombstones.is_first_load();
             queue.accept_gap();
         }
         visited
@@ -114,6 +108,7 @@ impl Turn<'_> {
         records: &Interleaver,
     ) -> Result<(), TableError> {
         let resolved = self.resolve(record).await?;
+        self.observe_key(record, &resolved);
         let mut pushed = None;
         Change::with(&resolved, upserter.notes.keys, |change| {
             let append = || {

@@ -20,11 +20,13 @@ use crate::commit::{Opening, Outcome, Table};
 use crate::continuity::{Survey, check_complete, is_same_topic};
 use crate::position::{Position, UpsertNotes};
 use crate::source::SourceTopic;
-use crate::upsert::{RowChanges, check_tombstones};
+use crate::upsert::{RowChanges, check_keys, check_tombstones};
 use crate::warnings;
 
 /// An idle table is reloaded this often, to notice a rollback or another writer.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// What loading an upsert table's index holds of one file, roughly.
+const LOADING_BYTES: usize = 16 << 20;
 
 #[derive(Default)]
 pub(super) struct Step {
@@ -114,7 +116,7 @@ impl TableWriter {
         if let (Some(table), Some(round)) = (&mut self.table, &self.pending)
             && !table.can_repeat(&round.append).boxed().await?
         {
-            self.pending = None;
+            (self.pending, self.known) = (None, None);
         }
         if let Some(round) = self.pending.take() {
             return Ok(Step { has_more: true, ..self.commit(name, round).await? });
@@ -203,11 +205,15 @@ impl TableWriter {
         check_tombstones(&stored)?;
         upserting.tombstones.begin_round(stored.complete_ms, stored.rows > 0, surveyed_ms);
         if !round.remaining.is_empty() {
-            upserting.upserter.load(table, &round.append.position).await?;
+            self.shared
+                .small
+                .run(LOADING_BYTES, upserting.upserter.load(table, &round.append.position))
+                .await?;
             round.read(&self.shared, topic, table, Some(upserting)).await;
         }
         if round.remaining.is_empty() && round.error.is_none() {
             upserting.tombstones.caught_up(surveyed_ms);
+            round.error = round.append.position.notes().upsert.as_ref().and_then(|it| check_keys(it).err());
         }
         let (position, complete_ms) = (&mut round.append.position, upserting.tombstones.complete_ms());
         if round.append.base.position.as_ref() != Some(position)
@@ -219,18 +225,22 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Notes that the table has no lag. Returns false if it must commit nevertheless.
+    /// Notes that the table has no lag. Returns false if it must commit or report a pause nevertheless.
     fn rests(&mut self, surveyed_ms: i64) -> bool {
         self.notice_other_writers();
         let (Some(upserting), Some(position)) = (&mut self.upserting, &self.known) else { return true };
         upserting.tombstones.caught_up(surveyed_ms);
-        position.notes().upsert.as_ref().is_none_or(|notes| surveyed_ms - notes.complete_ms < IDLE_COMMIT_MS)
+        position.notes().upsert.as_ref().is_none_or(|notes| {
+            surveyed_ms - notes.complete_ms < IDLE_COMMIT_MS
+                && check_keys(notes).is_ok()
+                && check_tombstones(notes).is_ok()
+        })
     }
 
     /// What this writer knows about tombstones applies only to its own position, and not after a rollback.
     fn notice_other_writers(&mut self) {
         if let (Some(upserting), Some(table)) = (&mut self.upserting, &self.table)
-            && self.known != table.state.position
+            && (self.known.is_none() || self.known != table.state.position)
         {
             upserting.tombstones.forget();
             self.known.clone_from(&table.state.position);
@@ -306,7 +316,10 @@ impl TableWriter {
                 self.known = self.upserting.as_ref().map(|_| round.append.position.clone());
                 !round.remaining.is_empty()
             }
-            Ok(Outcome::Superseded) => true,
+            Ok(Outcome::Superseded) => {
+                self.known = None;
+                true
+            }
             Err(error) => {
                 self.pending = Some(round);
                 return Err(error);

@@ -41,10 +41,12 @@ impl Change<'_> {
             (Some(Key::Binary(_)), _) | (Some(_), View::Undecodable(_)) => Some(KeyKind::Bytes),
             _ => (record.key_json.is_some() && !is_envelope).then_some(KeyKind::Decoded),
         };
-        let RowChange { effect, row: mut body, time_ns } = unwrap(record.decode());
-        let effect = resolved.plain_effect.filter(|it| *it != Effect::Write).unwrap_or(effect);
+        let RowChange { effect, row: mut body, time_ns } = match resolved.plain_effect {
+            // The resolver has taken the row out of its event. The row itself may have columns named like an event's.
+            Some(effect) => RowChange { effect, row: record.decode(), time_ns: resolved.plain_time_ns },
+            None => unwrap(record.decode()),
+        };
         let is_partial = remove_placeholders(&mut body);
-        let time_ns = resolved.plain_time_ns.or(time_ns);
         take(Change { effect, record, body, time_ns, key: decoded_key.as_ref(), key_kind, is_partial })
     }
 }

@@ -43,7 +43,6 @@ pub(super) async fn load(index: &mut Index, table: &Table) -> Result<(), TableEr
 }
 
 async fn add_file(index: &mut Index, table: &Table, file: &LiveFile) -> Result<(), TableError> {
-    let _permit = table.warehouse.position_checks.acquire().await;
     let columns = &table.state.columns;
     let contents = table.read_columns(file, &columns.key_ids()?).await?;
     let mut deleted = table.deleted_rows(file).await?.into_iter().peekable();

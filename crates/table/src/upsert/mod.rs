@@ -23,6 +23,16 @@ use crate::position::UpsertNotes;
 
 pub(crate) const NEW_TABLE: &str = "start a new table with --table NAME";
 
+/// Fails for a table that has read records, but none with a key. Debezium writes those for a source table without
+/// a primary key, and the table would simply stay empty.
+pub(crate) fn check_keys(notes: &UpsertNotes) -> Result<(), TableError> {
+    if notes.has_keys || notes.keyless_records == 0 {
+        return Ok(());
+    }
+    let remedy = format!("the table resumes when records have keys; or {NEW_TABLE} and without --upsert");
+    Err(TableError::paused("none of the records has a key", &remedy))
+}
+
 /// Fails if a writer has found that the table may have missed a tombstone.
 pub(crate) fn check_tombstones(notes: &UpsertNotes) -> Result<(), TableError> {
     notes.missed_tombstone.as_ref().map_or(Ok(()), |problem| {

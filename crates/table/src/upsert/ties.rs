@@ -75,11 +75,11 @@ impl Ties {
         }
     }
 
-    /// Whether a partition for which `is_meant` is true has had a higher timestamp than the change.
+    /// Whether a partition for which `is_meant` is true has had a change that may be later than this one, apart from
+    /// those that [`Ties::add`] has compared it with.
     pub fn is_overtaken(&self, change: &Change<'_>, is_meant: impl Fn(i32) -> bool) -> bool {
-        self.newest_ms
-            .iter()
-            .any(|(index, newest_ms)| *newest_ms > change.record.timestamp_ms && is_meant(*index))
+        let least_ms = change.record.timestamp_ms.saturating_add(self.is_complete.into());
+        self.newest_ms.iter().any(|(index, newest_ms)| *newest_ms >= least_ms && is_meant(*index))
     }
 
     /// Compares a change with the last one of its key, and notes it.

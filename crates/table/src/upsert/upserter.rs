@@ -130,14 +130,15 @@ impl Upserter {
                 &format!("restore its schema or correct --registry; if the keys have changed, {NEW_TABLE}"),
             ));
         }
-        (notes.keys, notes.has_keys) = (notes.keys.or(change.key_kind), true);
+        let has_row = change.effect != Effect::Delete;
+        // Only a value shows that the registry is the right one.
+        (notes.keys, notes.has_keys) = (notes.keys.or(change.key_kind.filter(|_| has_row)), true);
         key_fields::observe(change, notes);
         match self.ties.add(key, change) {
             Order::Later => {}
             Order::Earlier => return Ok(()),
             Order::Unknown => notes.has_tied_keys = true,
         }
-        let has_row = change.effect != Effect::Delete;
         let previous = match has_row {
             true => self.index.add_row(key, record.partition, record.offset, append()),
             false => self.index.remove(key),

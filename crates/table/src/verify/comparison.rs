@@ -39,6 +39,8 @@ pub struct Counts {
     pub undecodable: u64,
     /// The matching rows of an upsert table that have a `kafka_error`, and so differ from the source's.
     pub incomplete: u64,
+    /// The keys without a row in an upsert table whose tombstone may have expired, although an old record remains.
+    pub uncertain: u64,
     /// The first differences.
     pub examples: Vec<String>,
 }

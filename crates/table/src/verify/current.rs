@@ -12,9 +12,10 @@ use crate::catalog::TableError;
 use crate::commit::{LiveFile, Table};
 use crate::data::{Row, Verdict, Verifier, read_keys};
 use crate::decoding::{Decoding, Resolved};
-use crate::position::Position;
+use crate::position::{KeyKind, Position, UpsertNotes};
 use crate::source::{Bounds, Interleaver, Source, SourceTopic};
 use crate::upsert::{Change, KeyHash, KeyHasher, Order, Ties};
+use crate::warnings::has_rewritten_keys;
 
 /// The number of rows in a group. Its hash table needs about 200 MiB.
 const GROUP_ROWS: u64 = 1_700_000;
@@ -55,6 +56,10 @@ struct Group {
     keys: HashMap<KeyHash, KeyState>,
     verifier: Verifier,
     ties: Ties,
+    notes: UpsertNotes,
+    /// Whether compaction has removed any record.
+    has_gaps: bool,
+    undecodable_keys: u64,
 }
 
 impl CurrentRows<'_> {
@@ -73,6 +78,9 @@ impl CurrentRows<'_> {
             keys,
             verifier,
             ties: Ties::new(HashMap::new(), None),
+            notes: self.position.notes().upsert.clone().unwrap_or_default(),
+            has_gaps: false,
+            undecodable_keys: 0,
         };
         while group.number < group.count {
             for file in &files {
@@ -80,8 +88,9 @@ impl CurrentRows<'_> {
             }
             self.read_records(&mut group).await?;
             let mut differences = Vec::new();
+            let is_uncertain = group.has_gaps && has_rewritten_keys(&self.table.state);
             for (_, state) in group.keys.drain() {
-                match state.count(counts) {
+                match state.count(counts, is_uncertain) {
                     Some(text) if differences.len() < EXAMPLES_MAX => differences.push((state.place(), text)),
                     _ => {}
                 }
@@ -90,6 +99,7 @@ impl CurrentRows<'_> {
             differences.into_iter().for_each(|(place, text)| counts.example(self.topic, place, text));
             (group.number, group.ties) = (group.number + 1, Ties::new(HashMap::new(), None));
         }
+        counts.undecodable += group.undecodable_keys;
         Ok(())
     }
 
@@ -117,6 +127,15 @@ impl CurrentRows<'_> {
                 counts.unexpected += 1;
                 return counts.example(self.topic, place, "the row has no key");
             };
+            if self
+                .position
+                .partitions()
+                .get(&row.partition)
+                .is_none_or(|at| !(0..at.next_offset).contains(&row.offset))
+            {
+                counts.unexpected += 1;
+                return counts.example(self.topic, place, "the row belongs to no record that was read");
+            }
             if group.keys.insert(hash, KeyState { row: Some(row), finding: Finding::Unread }).is_some() {
                 counts.duplicate += 1;
                 counts.example(self.topic, place, "the key has another row");
@@ -126,17 +145,19 @@ impl CurrentRows<'_> {
     }
 
     async fn read_records(&self, group: &mut Group) -> Result<(), TableError> {
-        let mut records = Interleaver::new(self.bounds.iter().map(|(index, bounds)| {
+        let unread = self.bounds.iter().map(|(index, bounds)| {
             let at = self.position.partitions()[index];
             (*index, bounds.start.max(at.first_offset)..at.next_offset.min(bounds.stable))
-        }));
+        });
+        let mut records = Interleaver::new(unread, true);
         let (mut resolver, bytes) =
             (self.decoding.resolver(self.topic.name(), &self.table.state), records.fetch_bytes());
-        let keys = self.position.notes().upsert.as_ref().and_then(|notes| notes.keys);
+        let keys = group.notes.keys;
         loop {
             while let Some(queue) = records.starving() {
                 let (cursor, buffer) = (&mut queue.cursor, &mut queue.buffer);
                 fetch_patiently(self.source, self.topic, queue.partition, cursor, bytes, buffer).await?;
+                group.has_gaps |= queue.gap().is_some();
             }
             let Some(record) = records.peek() else { return Ok(()) };
             if let Some((key, row)) =
@@ -167,14 +188,23 @@ impl Group {
                 .retain(|key, state| later.contains(key) || state.supersede(place, Finding::Deleted(place)));
             return Ok(None);
         }
+        if (self.notes.keys, change.key_kind) == (Some(KeyKind::Decoded), Some(KeyKind::Bytes)) {
+            self.undecodable_keys += u64::from(self.number == 0);
+            return Ok(None);
+        }
         let hash = record.stored_key().map(|key| self.hasher.hash(key));
         let Some(hash) = hash.filter(|hash| hash.group(self.count) == self.number) else { return Ok(None) };
         if self.ties.add(hash, &change) == Order::Earlier {
             return Ok(None);
         }
         let state = self.keys.entry(hash).or_insert(KeyState { row: None, finding: Finding::Written(place) });
+        // Retention may have removed the truncation's record from its partition.
+        let is_truncated = self
+            .notes
+            .truncation
+            .is_some_and(|it| it.partition != record.partition && record.timestamp_ms < it.timestamp_ms);
         match state.row {
-            _ if effect == Effect::Delete => {
+            _ if effect == Effect::Delete || is_truncated => {
                 if !state.supersede(place, Finding::Deleted(place)) {
                     self.keys.remove(&hash);
                 }
@@ -205,8 +235,8 @@ impl KeyState {
         self.row.is_some() || matches!(finding, Finding::Written(_))
     }
 
-    /// Returns the difference, if there is one.
-    fn count(&self, counts: &mut Counts) -> Option<&'static str> {
+    /// Returns the difference, if there is one. `is_uncertain` tells whether a record can outlive its key's tombstone.
+    fn count(&self, counts: &mut Counts, is_uncertain: bool) -> Option<&'static str> {
         let (count, difference) = match (self.finding, self.row) {
             (Finding::Same, row) => {
                 counts.matched_values += 1;
@@ -219,6 +249,7 @@ impl KeyState {
             (Finding::Written(_), Some(_)) => {
                 (&mut counts.altered, Some("the key's row is from an earlier record"))
             }
+            (Finding::Written(_), None) if is_uncertain => (&mut counts.uncertain, None),
             (Finding::Written(_), None) => (&mut counts.missing, Some("the key's latest record has no row")),
             (Finding::Deleted(_), _) => {
                 (&mut counts.unexpected, Some("the key was deleted, but still has a row"))

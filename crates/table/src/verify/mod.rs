@@ -18,7 +18,7 @@ use crate::continuity::{BreakKind, Survey, check_complete};
 use crate::decoding::Decoding;
 use crate::source::SourceTopic;
 use crate::tables::Tables;
-use crate::upsert::check_tombstones;
+use crate::upsert::{check_keys, check_tombstones};
 use crate::warnings;
 
 /// The field names are those of the command's JSON output.
@@ -120,6 +120,7 @@ async fn compare(
             "that can no longer be decoded; check the registry, --schema-file and --value-type",
         ),
         (table.state().columns.dropped_count(), "column", "dropped from the table"),
+        (result.counts.uncertain, "key", "without a row, whose tombstone may have expired"),
         (earlier_offsets, "offset", "before the table's first row"),
         (result.pending_offsets.unsigned_abs(), "offset", "after the table's last commit"),
         (survey.position.notes().skipped_offsets.unsigned_abs(), "offset", "skipped with --accept"),
@@ -128,6 +129,6 @@ async fn compare(
     }
     result.notes.extend(warnings::of(&table.state).into_iter().map(|warning| warning.text));
     compared?;
-    survey.position.notes().upsert.as_ref().map_or(Ok(()), check_tombstones)?;
+    survey.position.notes().upsert.as_ref().map_or(Ok(()), |it| check_tombstones(it).and(check_keys(it)))?;
     survey.error.or(survey.broken.map(|broken| broken.pause())).map_or(Ok(()), Err)
 }

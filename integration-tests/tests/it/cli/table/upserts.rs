@@ -127,9 +127,11 @@ fn a_truncation_is_applied_unless_its_order_is_unknown() {
         [at(change("c", 3), 1, 2), truncation(3), at(change("c", 1), 0, 3), at(change("c", 4), 1, 4)];
     assert_eq!(lake.upsert(records), json!([3, 0, 3]));
     lake.assert_exact("t", 2, 0);
+    lake.ottla("topic purge t -p 0 --yes");
+    lake.assert_exact("t", 1, 1);
     lake.send([truncation(5), at(change("c", 5), 1, 5)]);
     lake.assert_paused("", "the source table was truncated");
-    assert_eq!(lake.table("verify t", 0)["matched"], 2);
+    assert_eq!(lake.table("status t", 1)["rows"], 2);
 }
 
 #[test]
@@ -160,6 +162,37 @@ fn the_times_of_events_order_those_of_one_millisecond() {
 }
 
 #[test]
+fn a_row_that_looks_like_an_event_is_unwrapped_only_once() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let row = json!({"op": "d", "before": "a", "after": "b"});
+    lake.send([json!({"key": "k", "value": json!({"op": "c", "before": null, "after": row}).to_string()})]);
+    assert_eq!(
+        fields(&lake.table("sync t --once --upsert --infer-schema", 0), "inserted bad_rows"),
+        json!([1, 0])
+    );
+    lake.assert_exact("t", 1, 0);
+}
+
+#[test]
+fn a_new_table_warns_if_compaction_has_kept_old_forms_of_keys() {
+    let broker = options().set("log.cleaner.backoff.ms", 20).start();
+    let lake = lake_with_topic(
+        &broker,
+        "-c cleanup.policy=compact -c segment.bytes=1MiB -c min.cleanable.dirty.ratio=0",
+    );
+    lake.upsert([json!({"key": key("int32", 1), "value": "old"})]);
+    (0..3).for_each(|_| lake.send([json!({"key": key("int64", 2), "value": "x".repeat(600_000)})]));
+    wait_until(TIMEOUT, "compaction", || {
+        (said_with(&broker, &words("consume t -n 2 --kcat-format %o,"), b"") == "0,2,").then_some(())
+    });
+    lake.table("sync t --once", 0);
+    assert_eq!(lake.warnings(), "[]");
+    lake.table("sync t --once --upsert --table new", 0);
+    assert!(lake.table("status t --table new", 0)["warnings"].to_string().contains("from a compacted topic"));
+}
+
+#[test]
 fn keys_with_other_fields_are_reported() {
     let broker = options().start();
     let lake = lake_with_topic(&broker, "");
@@ -176,6 +209,8 @@ fn records_that_cannot_give_the_row_of_the_source_are_reported() {
     let lake = lake_with_topic(&broker, "");
     lake.send([event("c", None, "no key")]);
     lake.assert_paused("--upsert", "none of the records has a key");
+    lake.table("status t", 1);
+    lake.table("verify t", 1);
     lake.upsert((1..=3).map(|id| change("r", id)));
     let damaged = json!({"key": key("int32", 2), "value": "damaged"});
     let placeholder = event("u", Some(key("int32", 1)), "__debezium_unavailable_value");
