@@ -44,7 +44,20 @@ impl<R> RowChange<R> {
 pub fn row_type(root: &Type) -> Option<&Type> {
     let Type::Record(record) = root else { return None };
     let field = |name: &str| record.fields.iter().find(|field| field.name == name).map(|field| &field.kind);
-    field("op").and(field("before")).and(field("after"))
+    let is_event =
+        field("source").is_some() || record.fields.iter().all(|field| is_event_member(&field.name));
+    field("op").and(field("before")).and(field("after")).filter(|row| is_event && may_be_row(row))
+}
+
+/// Other values can have members named `op`, `before` and `after`, too. Debezium's also have a `source`, or at least
+/// nothing else.
+fn is_event_member(name: &str) -> bool {
+    matches!(name, "op" | "before" | "after" | "transaction" | "ts_ms" | "ts_us" | "ts_ns")
+}
+
+/// The connector for MongoDB writes a document as a string.
+fn may_be_row(kind: &Type) -> bool {
+    matches!(kind, Type::Record(_) | Type::Map(_) | Type::Json | Type::String)
 }
 
 /// The change that a decoded value of the type `root` makes.
@@ -71,20 +84,26 @@ pub fn of_value<'a>(root: &Type, value: Value<'a>) -> Result<RowChange<Value<'a>
 /// # Errors
 /// As for [`of_value`].
 pub fn of_plain(value: &[u8]) -> Result<RowChange<&[u8]>, String> {
-    let text = str::from_utf8(value).unwrap_or_default();
+    let text = str::from_utf8(value).unwrap_or_default().trim_start_matches('\u{feff}');
     // Most values are not parsed at all.
     let may_be_event = ["\"op\"", "\"__deleted\"", "\"payload\""].iter().any(|name| text.contains(name));
     let members = may_be_event.then(|| serde_json::from_str::<BTreeMap<Cow<'_, str>, &RawValue>>(text).ok());
     let Some(members) = members.flatten() else { return Ok(RowChange::without_event(Effect::Write, value)) };
     let member = |name: &str| members.get(name).map(|raw| raw.get());
     if matches!(member("__deleted"), Some("true" | "\"true\""))
-        || members.len() == 2 && member("schema").is_some() && member("payload") == Some("null")
+        || members.len() == 2
+            && member("schema").is_some_and(|it| it == "null" || it.starts_with('{'))
+            && member("payload") == Some("null")
     {
         return Ok(RowChange::without_event(Effect::Delete, &[]));
     }
     // Some converters omit members that are null.
     let has_rows = ["before", "after", "source"].iter().filter(|name| member(name).is_some()).count() >= 2;
-    if member("op").is_none() || !has_rows {
+    let has_source = member("source").is_some_and(|source| source.starts_with('{'));
+    let is_row = |row: &str| row == "null" || row.starts_with('{') || (has_source && row.starts_with('"'));
+    let is_event = (has_source || members.keys().all(|name| is_event_member(name)))
+        && ["before", "after"].into_iter().filter_map(member).all(is_row);
+    if member("op").is_none() || !has_rows || !is_event {
         return Ok(RowChange::without_event(Effect::Write, value));
     }
     let parsed = ["op", "source", "ts_ns"]
@@ -237,6 +256,10 @@ mod tests {
             (r#"{"id":1,"op":"d"}"#, Effect::Write),
             (r#"{"id":1,"op":"d","source":"web"}"#, Effect::Write),
             (r#"{"id":1,"payload":null}"#, Effect::Write),
+            (r#"{"schema":"v1","payload":null}"#, Effect::Write),
+            (r#"{"op":"t","before":50,"after":20}"#, Effect::Write),
+            (r#"{"op":"d","before":{},"after":null,"user":"ann"}"#, Effect::Write),
+            ("\u{feff}{\"__deleted\":true}", Effect::Delete),
         ] {
             assert_eq!(of_plain(value.as_bytes()).unwrap().effect, expected, "{value}");
             assert_eq!(of_value(&Type::Json, json(value)).unwrap().effect, expected, "{value}");

@@ -35,7 +35,7 @@ mod warnings;
 pub use catalog::{CatalogAuth, RestOptions, Warehouse};
 pub use columns::sql_name;
 pub use commit::Recovery;
-pub use data::PlainValues;
+pub use data::{PlainValues, is_null_envelope};
 pub use decoding::{Decoding, InferError, Inference, infer_schema};
 pub use lag_group::default_group;
 pub use source::{Listing, SourceTopic};

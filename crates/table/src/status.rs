@@ -129,6 +129,15 @@ async fn add_table(status: &mut Status, tables: &Tables, topic: &SourceTopic) ->
         status.state = TableState::Absent;
         return Ok(());
     };
+    add_state(status, tables, topic, &table).await.map_err(|error| table.state.advise(error))
+}
+
+async fn add_state(
+    status: &mut Status,
+    tables: &Tables,
+    topic: &SourceTopic,
+    table: &Table,
+) -> Result<(), TableError> {
     let (source, state) = (&tables.source, table.state());
     let survey = Survey::take(source, topic, &state, source.bounds(&topic.metadata).await, true).await;
     let notes = survey.position.notes();

@@ -32,11 +32,14 @@ impl Warning {
 }
 
 pub(crate) fn of(state: &State) -> Vec<Warning> {
+    let upsert = state.position.as_ref().and_then(|position| position.notes().upsert.as_ref());
+    let compares_values = upsert.is_some_and(|notes| !notes.has_plain_keys);
     let mut warnings = of_columns(&state.columns);
     warnings.extend(of_inference(&state.decoding.inferred));
-    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, state.is_upsert)));
+    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, compares_values)));
     warnings
         .extend(state.position.iter().flat_map(|position| of_upserts(position, has_rewritten_keys(state))));
+    warnings.iter_mut().for_each(|warning| warning.text = state.with_options(&warning.text));
     warnings
 }
 
@@ -90,14 +93,14 @@ pub(crate) fn of_inference(inferred: &Inferred) -> Vec<Warning> {
     full.into_iter().chain(omitted).map(Warning::constant).collect()
 }
 
-fn of_findings(findings: &Findings, is_upsert: bool) -> Vec<Warning> {
+fn of_findings(findings: &Findings, compares_values: bool) -> Vec<Warning> {
     let misfits = findings.misfit_columns.iter().map(|name| {
         format!("column {name} is null where a value did not fit its type; those rows have kafka_error and kafka_raw")
     });
     let merged = findings.merged_branches.iter().map(|names| {
         format!("equal values of a union now share a column, so new values have moved from {names}")
     });
-    let keys = (findings.has_mixed_keys && !is_upsert).then(|| {
+    let keys = (findings.has_mixed_keys && !compares_values).then(|| {
         "equal keys may differ in their bytes, because their schema id, Connect schema or JSON format has changed; \
          a query that compares kafka_key_raw or kafka_key can take one key for two"
             .to_owned()
@@ -141,6 +144,11 @@ fn of_upserts(position: &Position, has_rewritten_keys: bool) -> Vec<Warning> {
             "the table was created from a compacted topic whose keys have changed their schema or partition, so it \
              may have rows for keys that were deleted before that"
                 .to_owned(),
+        ),
+        (
+            "skipped",
+            position.notes().skipped_offsets > 0,
+            "records were deleted before they were read, so their keys may have outdated rows".to_owned(),
         ),
         (
             "keyless",

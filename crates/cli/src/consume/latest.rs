@@ -16,6 +16,7 @@ use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::ConsumerRecord;
 use ottla_protocol::text::counted;
+use ottla_table::is_null_envelope;
 
 /// Memory for a record's allocations and its share of the hash table, also while that grows.
 const RECORD_OVERHEAD_BYTES: usize = 450;
@@ -85,7 +86,10 @@ impl Latest {
 
     /// Whether a value is Kafka Connect's JSON envelope with a null payload.
     fn is_empty_envelope(&self, value: &[u8]) -> bool {
-        self.envelopes.open(value).is_some_and(|(_, payload)| payload.trim_ascii() == b"null")
+        match self.envelopes.open(value) {
+            Some((_, payload)) => payload.trim_ascii() == b"null",
+            None => is_null_envelope(value),
+        }
     }
 
     /// The current records, ordered by topic, partition and offset, and notes about them.

@@ -157,6 +157,29 @@ impl State {
         file_name(path).strip_prefix("ottla-").is_some_and(|rest| rest.starts_with(&self.uuid))
     }
 
+    /// Adds the options that the table remembers to any advice to start a new table, which would lack them.
+    pub(crate) fn with_options(&self, advice: &str) -> String {
+        let method = &self.decoding.current;
+        let options = [
+            (self.is_upsert, " --upsert"),
+            (method.infers(), " --infer-schema"),
+            (method.has_file(), " --schema-file FILE"),
+            (method.is_binary, " --value-type binary"),
+        ];
+        let options: String =
+            options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, text)| text).collect();
+        advice.replace("--table NAME", &format!("--table NAME{options}"))
+    }
+
+    pub(crate) fn advise(&self, error: TableError) -> TableError {
+        match error {
+            TableError::Paused { problem, remedy } => {
+                TableError::Paused { problem, remedy: self.with_options(&remedy) }
+            }
+            TableError::Retry(_) => error,
+        }
+    }
+
     pub(crate) fn is_partitioned(&self) -> bool {
         self.spec_fields.as_array().is_some_and(|fields| !fields.is_empty())
     }

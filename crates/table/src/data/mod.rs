@@ -27,7 +27,8 @@ pub use decode::read_offsets;
 pub use deletes::{read_position_deletes, write_position_deletes};
 pub use keys::{Key, KeyedRow, read_keys};
 pub use merge::Merger;
-pub(crate) use row::{Body, Observed, is_null_envelope};
+pub use row::is_null_envelope;
+pub(crate) use row::{Body, Observed};
 pub use verify::{Identity, Row, Verdict, Verifier};
 pub use writer::Writer;
 

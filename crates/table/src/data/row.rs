@@ -48,7 +48,7 @@ pub(crate) struct Observed {
 }
 
 /// Whether it is what Connect's `JsonConverter` writes for a null without a schema.
-pub(crate) fn is_null_envelope(value: &[u8]) -> bool {
+pub fn is_null_envelope(value: &[u8]) -> bool {
     const BYTES_MAX: usize = 64;
     let is = |text: &str| value.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).eq(text.bytes());
     value.len() <= BYTES_MAX

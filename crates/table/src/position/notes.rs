@@ -46,6 +46,8 @@ pub struct UpsertNotes {
     pub complete_ms: i64,
     /// Whether any record had a key.
     pub has_keys: bool,
+    /// Whether any key had no schema, and so was compared by its bytes.
+    pub has_plain_keys: bool,
     /// The first key that is not text decides.
     pub keys: Option<KeyKind>,
     pub keyless_records: u64,

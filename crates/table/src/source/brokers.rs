@@ -16,6 +16,7 @@ use ottla_client_sdk::{
 use ottla_protocol::generated::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use ottla_protocol::records::Batches;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -127,28 +128,14 @@ impl Cluster for Brokers {
     }
 
     async fn fetch(&self, log: Log<'_>, offset: i64, bytes_max: usize) -> Result<Fetched, Error> {
-        let read = PartitionRead {
-            place: TopicPartition { topic: log.topic.name.clone(), partition: log.partition },
-            topic_id: log.topic.id,
-            leader_epoch: log.leader_epoch(),
-            isolation: Isolation::Committed,
-            offset,
-            bytes_max,
-            wait_ms: WAIT_MS_MAX,
+        self.read(log, offset, bytes_max, Isolation::Committed).await
+    }
+
+    async fn batch_timestamp_ms(&self, log: Log<'_>, offset: i64) -> Result<Option<i64>, Error> {
+        let Fetched::Batches(bytes, _) = self.read(log, offset, 1, Isolation::Uncommitted).await? else {
+            return Ok(None);
         };
-        for _ in 0..THROTTLES_MAX {
-            let lease = self.connect(log).await?;
-            let outcome =
-                lease.connection.read(&read, is_stored_locally(&self.client, &read.place, offset)).await;
-            return match lease.end(outcome).map(|outcome| outcome.content) {
-                Ok(ReadContent::Batches(bytes, aborted)) => Ok(Fetched::Batches(bytes, aborted)),
-                Ok(ReadContent::GapUntil(end)) => Ok(Fetched::NothingBelow(end)),
-                Ok(ReadContent::Nothing) => Err(log.error(ErrorCode::OffsetNotAvailable)),
-                Err(error) if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded) => continue,
-                Err(error) => Err(error),
-            };
-        }
-        Err(log.error(ErrorCode::ThrottlingQuotaExceeded))
+        Ok(Batches::new(&bytes).next().and_then(Result::ok).map(|batch| batch.header().timestamp_of_delta(0)))
     }
 
     async fn epoch_end(&self, log: Log<'_>, leader_epoch: i32) -> Result<Option<i64>, Error> {
@@ -197,6 +184,37 @@ impl Cluster for Brokers {
 impl Brokers {
     pub fn new(client: &Client) -> Brokers {
         Brokers { client: client.clone(), connections: Mutex::default() }
+    }
+
+    async fn read(
+        &self,
+        log: Log<'_>,
+        offset: i64,
+        bytes_max: usize,
+        isolation: Isolation,
+    ) -> Result<Fetched, Error> {
+        let read = PartitionRead {
+            place: TopicPartition { topic: log.topic.name.clone(), partition: log.partition },
+            topic_id: log.topic.id,
+            leader_epoch: log.leader_epoch(),
+            isolation,
+            offset,
+            bytes_max,
+            wait_ms: WAIT_MS_MAX,
+        };
+        for _ in 0..THROTTLES_MAX {
+            let lease = self.connect(log).await?;
+            let outcome =
+                lease.connection.read(&read, is_stored_locally(&self.client, &read.place, offset)).await;
+            return match lease.end(outcome).map(|outcome| outcome.content) {
+                Ok(ReadContent::Batches(bytes, aborted)) => Ok(Fetched::Batches(bytes, aborted)),
+                Ok(ReadContent::GapUntil(end)) => Ok(Fetched::NothingBelow(end)),
+                Ok(ReadContent::Nothing) => Err(log.error(ErrorCode::OffsetNotAvailable)),
+                Err(error) if error.code() == Some(ErrorCode::ThrottlingQuotaExceeded) => continue,
+                Err(error) => Err(error),
+            };
+        }
+        Err(log.error(ErrorCode::ThrottlingQuotaExceeded))
     }
 
     async fn connect(&self, log: Log<'_>) -> Result<Lease, Error> {

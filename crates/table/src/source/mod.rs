@@ -117,6 +117,9 @@ pub(crate) trait Cluster: Send + Sync {
     /// Up to `bytes_max`, or one larger batch. `offset` must be below the last stable offset.
     async fn fetch(&self, log: Log<'_>, offset: i64, bytes_max: usize) -> Result<Fetched, Error>;
 
+    /// The timestamp of the first record of the batch at an offset, which may belong to an open transaction.
+    async fn batch_timestamp_ms(&self, log: Log<'_>, offset: i64) -> Result<Option<i64>, Error>;
+
     /// The offset at which a leader epoch ends in the leader's log (KIP-320), if the leader knows it.
     async fn epoch_end(&self, log: Log<'_>, leader_epoch: i32) -> Result<Option<i64>, Error>;
 

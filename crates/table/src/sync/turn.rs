@@ -15,7 +15,7 @@ use super::replaced::ReplacedRows;
 use super::round::{FETCH_BYTES, Round};
 use crate::catalog::TableError;
 use crate::commit::{StagedFile, Table};
-use crate::data::{DataError, Identity, Writer};
+use crate::data::{DataError, Identity, Writer, is_null_envelope};
 use crate::decoding::{KeyWatch, Resolved, Resolver, Sample};
 use crate::position::{Advance, Position, ReadRecords};
 use crate::source::{Cursor, Flow, SourceRecord, SourceTopic, Visitor, checksum};
@@ -246,7 +246,7 @@ impl<'a> Turn<'a> {
             self.remembered.findings.count_value(fits);
             self.has_fitting_value |= fits;
         }
-        self.has_known_value |= record.value.is_some() && !is_unknown;
+        self.has_known_value |= record.value.is_some_and(|value| !is_null_envelope(value)) && !is_unknown;
         self.has_unknown_schema |= is_unknown;
         if let Some(error) = pushed.map_err(|error| self.failure.insert(error.into()).clone())? {
             let log = self.topic.log(record.partition);

@@ -1,6 +1,6 @@
 //! The part of a turn that differs for an upsert table: the order in which it reads, and what a record does.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 
 use tokio::time::Instant;
@@ -9,20 +9,50 @@ use super::round::FETCH_BYTES;
 use super::tombstones::TombstoneWatch;
 use super::turn::{TURN_MAX, Turn};
 use crate::catalog::TableError;
+use crate::commit::State;
 use crate::position::{Advance, ReadRecords};
-use crate::source::{Interleaver, Queue, SourceRecord, checksum};
+use crate::source::{Bounds, Interleaver, Queue, Source, SourceRecord, SourceTopic, checksum};
 use crate::upsert::{Change, IndexMemory, Upserter, check_tombstones};
+use crate::warnings::has_rewritten_keys;
 
 /// What the writer of an upsert table keeps between commits.
 pub(super) struct Upserting {
     pub upserter: Upserter,
     pub tombstones: TombstoneWatch,
+    /// Later records wait, because an open transaction may hide an earlier record of their key.
+    pub readable_ms: Option<i64>,
+    /// Whether the round has stopped at such a record.
+    pub is_waiting: bool,
 }
 
 impl Upserting {
     pub fn new(memory: IndexMemory) -> Upserting {
-        Upserting { upserter: Upserter::new(memory), tombstones: TombstoneWatch::default() }
+        Upserting {
+            upserter: Upserter::new(memory),
+            tombstones: TombstoneWatch::default(),
+            readable_ms: None,
+            is_waiting: false,
+        }
     }
+}
+
+/// The timestamp at which the earliest open transaction begins, if keys may have moved to other partitions. Other
+/// tables do not wait, since a stream processor always has an open transaction, and its timestamps may be old.
+pub(super) async fn readable_ms(
+    source: &Source,
+    topic: &SourceTopic,
+    table: &State,
+    bounds: &BTreeMap<i32, Bounds>,
+) -> Result<Option<i64>, TableError> {
+    let has_grown =
+        table.position.as_ref().is_some_and(|it| it.notes().initial_partitions < bounds.len() as i32);
+    let mut starts_ms = Vec::new();
+    if bounds.len() > 1 && (has_grown || has_rewritten_keys(table)) {
+        for (index, bounds) in bounds.iter().filter(|(_, bounds)| bounds.stable < bounds.end) {
+            starts_ms.extend(source.batch_timestamp_ms(topic.log(*index), bounds.stable).await?);
+        }
+    }
+    Ok(starts_ms.into_iter().min())
 }
 
 impl Turn<'_> {
@@ -44,7 +74,8 @@ impl Turn<'_> {
                 Advance { next_offset: cursor.next, leader_epoch: cursor.leader_epoch, records: None },
             );
         }
-        remaining.retain(|&(index, end)| read.is_ok() && next_offset(self, index) < end);
+        remaining
+            .retain(|&(index, end)| read.is_ok() && !upserting.is_waiting && next_offset(self, index) < end);
         *error = read.err().or(error.take());
         self.failure = self.failure.take().or(upserting.upserter.check_memory().err());
     }
@@ -65,6 +96,10 @@ impl Turn<'_> {
                 self.deadline = Instant::now() + TURN_MAX;
             }
             let Some(record) = records.peek() else { break };
+            if upserting.readable_ms.is_some_and(|readable_ms| record.timestamp_ms > readable_ms) {
+                upserting.is_waiting = true;
+                break;
+            }
             self.apply(&mut upserting.upserter, &record, records).await?;
             self.count(&record, upserting.upserter.memory()).await;
             let SourceRecord { partition, offset, timestamp_ms, leader_epoch, .. } = record;

@@ -13,13 +13,13 @@ use super::remembered::MethodChoice;
 use super::round::{FETCH_BYTES, Round};
 use super::task::pause_on_panic;
 use super::tombstones::IDLE_COMMIT_MS;
-use super::upserting::Upserting;
+use super::upserting::{Upserting, readable_ms};
 use super::{EventKind, Shared, consent};
 use crate::catalog::TableError;
 use crate::commit::{Opening, Outcome, Table};
 use crate::continuity::{Survey, check_complete, is_same_topic};
 use crate::position::{Position, UpsertNotes};
-use crate::source::SourceTopic;
+use crate::source::{Bounds, SourceTopic};
 use crate::upsert::{RowChanges, check_keys, check_tombstones};
 use crate::warnings;
 
@@ -95,10 +95,14 @@ impl TableWriter {
     pub async fn step(&mut self, name: &str) -> Step {
         // Futures are boxed, so that a table that is idle or queued occupies little memory.
         let step = pause_on_panic(self.try_step(name).boxed()).await;
-        step.unwrap_or_else(|error| {
+        let mut step = step.unwrap_or_else(|error| {
             (self.loaded_at, self.is_checked) = (None, false);
             Step { error: Some(error), ..Step::default() }
-        })
+        });
+        if let Some(table) = &self.table {
+            step.error = step.error.map(|error| table.state.advise(error));
+        }
+        step
     }
 
     /// The number of unread offsets; `None` if it takes a survey to tell.
@@ -171,7 +175,7 @@ impl TableWriter {
             round.store_method();
         }
         if self.upserting.is_some() {
-            self.read_changes(&topic, &mut round, surveyed_ms).boxed().await?;
+            self.read_changes(&topic, &mut round, &survey.bounds, surveyed_ms).boxed().await?;
         } else {
             round.read(&shared, &topic, self.table(), None).boxed().await;
         }
@@ -193,6 +197,7 @@ impl TableWriter {
         &mut self,
         topic: &SourceTopic,
         round: &mut Round,
+        bounds: &BTreeMap<i32, Bounds>,
         surveyed_ms: i64,
     ) -> Result<(), TableError> {
         // The latest record of any key may be in a partition that is unavailable.
@@ -204,14 +209,21 @@ impl TableWriter {
         let stored = round.append.position.notes().upsert.clone().unwrap_or_default();
         check_tombstones(&stored)?;
         upserting.tombstones.begin_round(stored.complete_ms, stored.rows > 0, surveyed_ms);
+        upserting.is_waiting = false;
         if !round.remaining.is_empty() {
+            upserting.readable_ms =
+                readable_ms(&self.shared.tables.source, topic, &table.state, bounds).await?;
             self.shared
                 .small
                 .run(LOADING_BYTES, upserting.upserter.load(table, &round.append.position))
                 .await?;
             round.read(&self.shared, topic, table, Some(upserting)).await;
         }
-        if round.remaining.is_empty() && round.error.is_none() {
+        if upserting.is_waiting && self.shared.options.is_once {
+            let note = "later records of the other partitions also wait for the open transaction";
+            self.shared.note(topic.name(), note.to_owned());
+        }
+        if round.remaining.is_empty() && round.error.is_none() && !upserting.is_waiting {
             upserting.tombstones.caught_up(surveyed_ms);
             round.error = round.append.position.notes().upsert.as_ref().and_then(|it| check_keys(it).err());
         }
@@ -283,6 +295,12 @@ impl TableWriter {
 
     /// The partitions to read, each with the offset at which to stop.
     fn unread(&mut self, topic: &SourceTopic, survey: &Survey) -> VecDeque<(i32, i64)> {
+        // An upsert table must not read one partition up to a later time than the others.
+        if self.upserting.is_some() && survey.bounds.keys().any(|index| !self.ends.contains_key(index)) {
+            for (index, end) in &mut self.ends {
+                *end = survey.bounds.get(index).map_or(*end, |bounds| bounds.stable);
+            }
+        }
         let (shared, mut unread) = (&self.shared, VecDeque::new());
         for (&index, bounds) in &survey.bounds {
             let next = survey.position.partitions()[&index].next_offset;

@@ -29,8 +29,8 @@ pub(crate) fn check_keys(notes: &UpsertNotes) -> Result<(), TableError> {
     if notes.has_keys || notes.keyless_records == 0 {
         return Ok(());
     }
-    let remedy = format!("the table resumes when records have keys; or {NEW_TABLE} and without --upsert");
-    Err(TableError::paused("none of the records has a key", &remedy))
+    let remedy = "the table resumes when records have keys; or choose another --table, without --upsert";
+    Err(TableError::paused("none of the records has a key", remedy))
 }
 
 /// Fails if a writer has found that the table may have missed a tombstone.

@@ -133,6 +133,7 @@ impl Upserter {
         let has_row = change.effect != Effect::Delete;
         // Only a value shows that the registry is the right one.
         (notes.keys, notes.has_keys) = (notes.keys.or(change.key_kind.filter(|_| has_row)), true);
+        notes.has_plain_keys |= change.key.is_none();
         key_fields::observe(change, notes);
         match self.ties.add(key, change) {
             Order::Later => {}

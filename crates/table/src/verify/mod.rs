@@ -64,12 +64,7 @@ pub fn verify<'a>(
             compared = compare(tables, decoding, &topic, &mut result).await;
         }
         result.error = compared.err().map(|error| error.to_string());
-        if result.error.is_none() && !result.is_success() {
-            let remedy = "sync does not repair these differences; unless they are intended, write the topic to \
-                          a new table with `ottla table sync --table NAME`";
-            result.notes.push(remedy.to_owned());
-        } else if result.error.is_none() && result.counts.matched_values == 0 && result.counts.undecodable > 0
-        {
+        if result.is_success() && result.counts.matched_values == 0 && result.counts.undecodable > 0 {
             result.error = Some("no value could be compared".to_owned());
         }
         result
@@ -128,7 +123,14 @@ async fn compare(
         result.notes.extend((count > 0).then(|| format!("not compared: {} {reason}", counted(count, noun))));
     }
     result.notes.extend(warnings::of(&table.state).into_iter().map(|warning| warning.text));
-    compared?;
-    survey.position.notes().upsert.as_ref().map_or(Ok(()), |it| check_tombstones(it).and(check_keys(it)))?;
-    survey.error.or(survey.broken.map(|broken| broken.pause())).map_or(Ok(()), Err)
+    let checked =
+        survey.position.notes().upsert.as_ref().map_or(Ok(()), |it| check_tombstones(it).and(check_keys(it)));
+    let continues = survey.error.or(survey.broken.map(|broken| broken.pause())).map_or(Ok(()), Err);
+    compared.and(checked).and(continues).map_err(|error| table.state.advise(error))?;
+    if !result.is_success() {
+        let remedy = "sync does not repair these differences; unless they are intended, write the topic to a new \
+                      table with `ottla table sync --table NAME`";
+        result.notes.push(table.state.with_options(remedy));
+    }
+    Ok(())
 }

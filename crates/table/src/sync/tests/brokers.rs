@@ -186,6 +186,14 @@ impl Cluster for World {
         self.get().topic.fetch(log, offset, batches_max)
     }
 
+    async fn batch_timestamp_ms(&self, log: Log<'_>, offset: i64) -> Result<Option<i64>, Error> {
+        self.send_to(Server::Broker).await;
+        let topic = &mut self.get().topic;
+        topic.leader(log)?;
+        let mut records = topic.records.iter().filter(|it| it.partition == log.partition as usize);
+        Ok(records.find(|it| it.is_in_log() && it.offset >= offset).map(|it| it.timestamp_ms))
+    }
+
     async fn epoch_end(&self, log: Log<'_>, leader_epoch: i32) -> Result<Option<i64>, Error> {
         self.send_to(Server::Broker).await;
         Ok(self.get().topic.leader(log)?.epoch_ends.get(leader_epoch as usize).copied())

@@ -34,6 +34,15 @@ fn ids_in_headers_are_decoded_until_the_schema_is_deleted_permanently() {
 }
 
 #[test]
+fn a_null_payload_does_not_confirm_a_source_of_schemas() {
+    let broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t", &format!("{FRAMED}\n{}\n", json!({"schema": null, "payload": null})));
+    assert!(lake.table("sync t --once", 1)["error"].to_string().contains("check --registry"));
+}
+
+#[test]
 fn registry_without_any_of_the_schemas_pauses_a_new_table() {
     let broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
     let lake = Lake::new(&broker);

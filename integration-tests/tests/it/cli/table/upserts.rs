@@ -118,6 +118,28 @@ fn a_key_that_has_moved_to_another_partition_keeps_its_latest_record() {
 }
 
 #[test]
+fn a_deletion_in_a_new_partition_waits_for_an_open_transaction() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.upsert([change("c", 1)]);
+    let mut open = spawn(&broker, &words("produce t --key other --verbose --transaction"));
+    open.stdin.as_mut().expect("piped").write_all(b"value\n").expect("it reads");
+    let acknowledged = lines_of(open.stdout.take());
+    acknowledged.recv_timeout(TIMEOUT).in_time("the record's offset");
+    lake.send([change("u", 1)]);
+    lake.ottla("topic alter t --partitions 2 --yes");
+    let mut deletion = change("d", 1);
+    deletion["partition"] = 1.into();
+    assert_eq!(lake.upsert([deletion]), json!([0, 0, 0]));
+
+    drop(open.stdin.take());
+    assert_eq!(end_of(&mut open), Some(0));
+    lake.await_status("t", "unstable_offsets", json!([0]));
+    assert_eq!(fields(&lake.table("sync t --once", 0), "inserted updated deleted"), json!([1, 1, 1]));
+    lake.assert_exact("t", 1, 0);
+}
+
+#[test]
 fn a_truncation_is_applied_unless_its_order_is_unknown() {
     let broker = options().start();
     let lake = lake_with_topic(&broker, "-p 2");
@@ -201,6 +223,8 @@ fn keys_with_other_fields_are_reported() {
     assert_eq!(lake.warnings(), "[]");
     lake.upsert([record(json!({"id": 1, "region": "north"}))]);
     assert!(lake.warnings().contains("from id to id, region (text)"));
+    lake.upsert([json!({"key": r#"{"id": 1}"#, "value": "text"})]);
+    assert!(lake.warnings().contains("equal keys may differ"));
 }
 
 #[test]
@@ -279,7 +303,7 @@ fn a_recreated_topic_requires_a_new_table() {
     lake.ottla("topic create t");
     lake.send([change("c", 2)]);
     let error = lake.table("sync t --once", 1)["error"].to_string();
-    assert!(error.contains("start a new table") && !error.contains("--accept"), "{error}");
+    assert!(error.contains("--table NAME --upsert") && !error.contains("--accept"), "{error}");
 }
 
 #[test]
