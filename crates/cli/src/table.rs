@@ -30,7 +30,7 @@ pub enum TableCommand {
   ottla table sync shop.public.customers --to ./lake --upsert
   ottla table sync 'orders.*' --catalog https://catalog.example.com --namespace shop")]
     Sync(SyncArgs),
-    /// Shows each table's lag, undecodable records, last error and time until retention
+    /// Shows each table's lag, rows with errors, last error and time until retention
     Status {
         #[command(flatten)]
         group: GroupArgs,

@@ -6,7 +6,7 @@ use ottla_schema::infer::{COLUMNS_MAX, Inferred};
 
 use crate::columns::{Columns, Type};
 use crate::commit::State;
-use crate::decoding::Findings;
+use crate::decoding::{Findings, json_fields};
 use crate::position::{KeyFields, Position};
 
 /// The number of names that one warning lists.
@@ -36,7 +36,7 @@ pub(crate) fn of(state: &State) -> Vec<Warning> {
     let compares_values = upsert.is_some_and(|notes| !notes.has_plain_keys);
     let mut warnings = of_columns(&state.columns);
     warnings.extend(of_inference(&state.decoding.inferred));
-    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, compares_values)));
+    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, state, compares_values)));
     warnings
         .extend(state.position.iter().flat_map(|position| of_upserts(position, has_rewritten_keys(state))));
     warnings.iter_mut().for_each(|warning| warning.text = state.with_options(&warning.text));
@@ -90,10 +90,25 @@ pub(crate) fn of_inference(inferred: &Inferred) -> Vec<Warning> {
          keys have no column, and are only in kafka_raw"
             .to_owned()
     });
-    full.into_iter().chain(omitted).map(Warning::constant).collect()
+    let json_fields = json_fields(inferred);
+    let mixed = (!json_fields.is_empty()).then(|| {
+        format!(
+            "these fields have values of mixed kinds, integers beyond 64 bits or very deep nesting, so they are \
+             stored as JSON, in which strings have quotes: {}",
+            json_fields.join(", ")
+        )
+    });
+    full.into_iter().chain(omitted).chain(mixed).map(Warning::constant).collect()
 }
 
-fn of_findings(findings: &Findings, compares_values: bool) -> Vec<Warning> {
+fn of_findings(findings: &Findings, state: &State, compares_values: bool) -> Vec<Warning> {
+    let findings = findings.still_true_of(state);
+    let rounded = findings.rounded_columns.iter().map(|name| {
+        format!(
+            "column {name} is a double and has rounded a large whole number, so different numbers may be equal in \
+             it; kafka_raw has the exact values"
+        )
+    });
     let misfits = findings.misfit_columns.iter().map(|name| {
         format!("column {name} is null where a value did not fit its type; those rows have kafka_error and kafka_raw")
     });
@@ -106,14 +121,15 @@ fn of_findings(findings: &Findings, compares_values: bool) -> Vec<Warning> {
             .to_owned()
     });
     let unfit = (findings.unfit_values > 0).then(|| {
+        let options = if state.decoding.current.has_file() { "--schema-file, --registry" } else { "--registry" };
         let text = format!(
-            "the schema fits none of {}, whose values are only in kafka_raw; check --schema-file, --registry and \
-             the format that the producers write",
+            "the schema fits none of {}, whose values are only in kafka_raw; check {options} and the format that \
+             the producers write",
             counted(findings.unfit_values, "record")
         );
         Warning::new("unfit", text)
     });
-    misfits.chain(merged).chain(keys).map(Warning::constant).chain(unfit).collect()
+    misfits.chain(rounded).chain(merged).chain(keys).map(Warning::constant).chain(unfit).collect()
 }
 
 fn listed(names: &[&str]) -> String {

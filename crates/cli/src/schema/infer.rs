@@ -6,10 +6,10 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 use ottla_admin::schemas::{Decoder, Registry, SchemaType, Source, layout};
 use ottla_protocol::text::counted;
-use ottla_table::{Decoding, Inference, infer_schema};
+use ottla_table::{Decoding, InferError, Inference, infer_schema};
 use serde_json::value::RawValue;
 
-use crate::failure::{NotFound, UNHEALTHY, tell};
+use crate::failure::{NotFound, UNHEALTHY, Unavailable, tell};
 use crate::output::{OutputWriter, remark};
 use crate::session::connect;
 use crate::settings::Settings;
@@ -27,7 +27,10 @@ pub async fn run(args: &InferArgs, settings: &Settings, out: &mut OutputWriter) 
     let (topic, client) = (&args.topic, connect(settings.client()?).await?);
     let remote = settings.registry.as_ref().map(|remote| remote.complete()).transpose()?;
     let decoding = Decoding::new(Decoder::new(Registry::new(&client, remote.as_ref())), String::new());
-    let inference = infer_schema(&client, decoding, topic, args.upsert).await?;
+    let inference = match infer_schema(&client, decoding, topic, args.upsert).await {
+        Err(error @ InferError::Unavailable(_)) => return Err(Unavailable(error.to_string()).into()),
+        inference => inference?,
+    };
     let Inference { json_schema, values, warnings } = inference
         .ok_or_else(|| NotFound(format!("topic {topic} does not exist, or this user may not describe it")))?;
     let Some(text) = json_schema else {

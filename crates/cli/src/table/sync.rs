@@ -147,7 +147,7 @@ impl Printer<'_> {
         }
         let about = event.topic.as_ref().map(|topic| format!("{topic}: ")).unwrap_or_default();
         let written = |rows: &u64, bad_rows: &u64, changes: &Option<RowChanges>| {
-            let bad = if *bad_rows > 0 { format!(" ({bad_rows} undecodable)") } else { String::new() };
+            let bad = if *bad_rows > 0 { format!(" ({bad_rows} with kafka_error)") } else { String::new() };
             let table = event.table.as_deref().unwrap_or_default();
             match changes {
                 Some(RowChanges { inserted, updated, deleted }) => format!(

@@ -42,9 +42,18 @@ pub(crate) enum Body<'a> {
 #[derive(Default)]
 pub(crate) struct Observed {
     pub misfit_columns: BTreeSet<String>,
+    pub rounded_columns: BTreeSet<String>,
     pub merged_branches: BTreeSet<Arc<str>>,
     /// Whether the last row has got anything from its schema. `None` if it has no value, or needs no schema.
     pub last_fits: Option<bool>,
+}
+
+/// What a row means in its table.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Role {
+    Appended,
+    /// It replaces its key's row, so it needs an error if the schema has left all of its columns null.
+    Upserted,
 }
 
 /// Whether it is what Connect's `JsonConverter` writes for a null without a schema.
@@ -64,7 +73,7 @@ impl Body<'_> {
         }
     }
 
-    /// A value does not fit if it has fields, and its schema declares none of them.
+    /// A value does not fit if it has fields, and its schema declares none of them. An empty object shows nothing.
     fn fits(&self) -> Option<bool> {
         match self {
             Body::Tombstone | Body::Plain(_) | Body::Untyped => None,
@@ -76,10 +85,11 @@ impl Body<'_> {
                 };
                 Some(!record.values.iter().all(is_default))
             }
-            Body::Typed { value: Value::Record(record), .. } => Some(
-                record.undeclared.iter().all(|(_, value)| value.is_null())
-                    || record.values.iter().any(|value| !matches!(value, Value::Absent)),
-            ),
+            Body::Typed { value: Value::Record(record), .. } => {
+                let has_declared = record.values.iter().any(|value| !matches!(value, Value::Absent));
+                let has_undeclared = || record.undeclared.iter().any(|(_, value)| !value.is_null());
+                (has_declared || has_undeclared()).then_some(has_declared)
+            }
             Body::Typed { root, value, .. } => {
                 (!value.is_null()).then_some(!matches!(root, typed::Type::Record(_)))
             }
@@ -170,12 +180,14 @@ impl RowBuilder {
         batch: &mut Batch,
         record: &Record<'_>,
         body: &Body<'_>,
+        role: Role,
     ) -> Result<Option<String>, DataError> {
         let mut shredder = Shredder::new(&mut batch.columns, self.is_legacy);
-        let rejection = match self.try_append(layout, &mut shredder, record, body) {
+        let rejection = match self.try_append(layout, &mut shredder, record, body, role) {
             Ok(error) => {
                 self.observed.last_fits = body.fits();
                 self.observed.misfit_columns.extend(shredder.misfits.into_iter().map(|(name, _)| name));
+                self.observed.rounded_columns.extend(shredder.rounded);
                 self.observed.merged_branches.extend(shredder.merged_branches);
                 batch.end_rows(1);
                 return Ok(error);
@@ -190,7 +202,7 @@ impl RowBuilder {
             }
             Rejection::Unfit(node) => misfit_error(&node.name, node.kind),
         };
-        self.append(layout, batch, record, &Body::Undecodable(reason))
+        self.append(layout, batch, record, &Body::Undecodable(reason), role)
     }
 
     fn try_append<'n>(
@@ -199,8 +211,12 @@ impl RowBuilder {
         shredder: &mut Shredder<'_>,
         record: &Record<'_>,
         body: &Body<'_>,
+        role: Role,
     ) -> Result<Option<String>, Rejection<'n>> {
         let mut error = self.append_value(layout, shredder, body)?.map(str::to_owned);
+        if role == Role::Upserted && error.is_none() && body.fits() == Some(false) {
+            error = Some("the schema declares none of the value's fields".to_owned());
+        }
         if !shredder.misfits.is_empty() {
             let misfits = shredder.misfits.iter().map(|(name, kind)| misfit_error(name, *kind));
             error = Some(Vec::from_iter(error.into_iter().chain(misfits)).join("; "));

@@ -15,6 +15,8 @@ pub(super) const ROW_VALUES_MAX: usize = 4_000_000;
 /// The years 1 to 9999. Some engines cannot read a table that contains another date or timestamp.
 const DAYS: RangeInclusive<i32> = -719_162..=2_932_896;
 const DAY_MICROS: i64 = 86_400_000_000;
+/// From this magnitude on, a double does not hold every whole number.
+const DOUBLE_WHOLE_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 /// The number of columns that the error of one row names.
 const MISFITS_MAX: usize = 10;
 
@@ -48,6 +50,8 @@ pub(super) struct Shredder<'a> {
     pub is_lossy: bool,
     /// The columns that got a null, because a value has another type than its schema declares or is out of range.
     pub misfits: Vec<(String, Kind)>,
+    /// The `double` columns that have rounded a whole number.
+    pub rounded: Vec<String>,
     /// The branches of unions whose value was stored in another branch.
     pub merged_branches: Vec<Arc<str>>,
     /// Whether cells are what 0.1.3 wrote, which did not unify equal values.
@@ -57,12 +61,12 @@ pub(super) struct Shredder<'a> {
 
 impl<'a> Shredder<'a> {
     pub fn new(columns: &'a mut [Column], is_legacy: bool) -> Shredder<'a> {
-        let (misfits, merged_branches) = (Vec::new(), Vec::new());
         Shredder {
             columns,
             is_lossy: false,
-            misfits,
-            merged_branches,
+            misfits: Vec::new(),
+            rounded: Vec::new(),
+            merged_branches: Vec::new(),
             is_legacy,
             values_left: ROW_VALUES_MAX,
         }
@@ -146,6 +150,9 @@ impl<'a> Shredder<'a> {
                 };
                 column.push_levels(node.levels.definition, repetition);
                 self.is_lossy |= !is_exact;
+                if !is_exact && !self.rounded.contains(&node.name) && is_rounded_whole(value) {
+                    self.rounded.push(node.name.clone());
+                }
             }
             // JSON Schema's `integer` and `number` may spell one value as 5, 5.0 or 0.5e1.
             (Kind::Primitive(_), Plan::Json, Value::Number(text)) if !self.is_legacy => {
@@ -270,6 +277,18 @@ fn push_primitive(column: &mut Column, kind: Primitive, value: &Value<'_>) -> Op
         _ => return None,
     }
     Some(true)
+}
+
+/// Whether a value that was not stored exactly has lost digits before its decimal point. A number with an exponent
+/// is a measurement rather than an identifier or a count.
+fn is_rounded_whole(value: &Value<'_>) -> bool {
+    match value {
+        Value::Int(_) => true,
+        Value::Number(text) if !text.contains(['e', 'E']) => text.parse().is_ok_and(|double: f64| {
+            double.abs() >= DOUBLE_WHOLE_MAX && text.split('.').next() != Some(&format!("{double:.0}"))
+        }),
+        _ => false,
+    }
 }
 
 /// The value times 10 to the power of `scale`, if that is an integer.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::batch::{Batch, Column, Span};
 use super::decode::Decoder;
 use super::layout::{Kind, Layout, Leaf, Node};
-use super::row::{Body, RowBuilder};
+use super::row::{Body, Role, RowBuilder};
 use super::{Content, DataError, Record};
 use crate::columns::{ColumnError, Columns, Field, Fixed, Primitive};
 
@@ -171,7 +171,8 @@ impl Verifier {
         let comparison = self.comparison.as_ref().map_err(|error| ColumnError(error.clone()))?;
         let batch = self.expected.get_or_insert_with(|| Batch::new(&comparison.layout));
         batch.clear();
-        let error = self.rows.append(&comparison.layout, batch, record, body)?;
+        // The role affects only `kafka_error`, which is not compared.
+        let error = self.rows.append(&comparison.layout, batch, record, body, Role::Appended)?;
         Ok((comparison.rows(batch)[0], error))
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::encode::OpenFile;
 use super::layout::Layout;
-use super::row::{Body, Observed, RowBuilder};
+use super::row::{Body, Observed, Role, RowBuilder};
 use super::{DataError, DataFile, Merger, PlainValues, Record};
 use crate::columns::{Columns, Primitive};
 
@@ -52,13 +52,23 @@ impl Writer {
 
     /// Adds exactly one row, and returns its `kafka_error`.
     pub fn push(&mut self, record: &Record<'_>) -> Result<Option<String>, DataError> {
-        self.push_decoded(record, &record.decode())
+        self.push_row(record, &record.decode(), Role::Appended)
     }
 
+    /// Like [`Writer::push`], for the row of a change in an upsert table.
     pub(crate) fn push_decoded(
         &mut self,
         record: &Record<'_>,
         body: &Body<'_>,
+    ) -> Result<Option<String>, DataError> {
+        self.push_row(record, body, Role::Upserted)
+    }
+
+    fn push_row(
+        &mut self,
+        record: &Record<'_>,
+        body: &Body<'_>,
+        role: Role,
     ) -> Result<Option<String>, DataError> {
         let has_evolved = match body {
             Body::Typed { reader, root, .. } => self.rows.prepare(reader, root)?,
@@ -81,7 +91,7 @@ impl Writer {
             let outdated = mem::replace(&mut day.file, OpenFile::new(layout.clone()));
             day.earlier.push(outdated.finish(None)?.bytes);
         }
-        let error = self.rows.append(layout, &mut day.file.batch, record, body)?;
+        let error = self.rows.append(layout, &mut day.file.batch, record, body, role)?;
         if day.file.batch.memory >= ROW_GROUP_BYTES {
             day.file.end_row_group()?;
         }

@@ -7,6 +7,7 @@ use ottla_admin::schemas::View;
 use ottla_schema::typed::Value;
 use serde::{Deserialize, Serialize};
 
+use crate::commit::State;
 use crate::data::Observed;
 use crate::source::checksum;
 
@@ -25,6 +26,8 @@ pub(crate) struct Findings {
     pub has_old_rows: bool,
     /// The columns that are null where a value did not fit.
     pub misfit_columns: BTreeSet<String>,
+    /// The `double` columns that have rounded a whole number.
+    pub rounded_columns: BTreeSet<String>,
     /// Only with old rows: the branches of unions whose values are now stored in another branch.
     pub merged_branches: BTreeSet<String>,
     /// The number of values in long runs of which the schema fitted none, and the length of the current run.
@@ -40,6 +43,15 @@ impl Findings {
         Findings { has_old_rows, ..Findings::default() }
     }
 
+    /// Leaves out what concerns rows with a `kafka_error`, if an upsert table has replaced or deleted all of them.
+    pub fn still_true_of(&self, table: &State) -> Findings {
+        let notes = table.position.as_ref().and_then(|position| position.notes().upsert.as_ref());
+        if notes.is_none_or(|notes| notes.error_rows > 0) {
+            return self.clone();
+        }
+        Findings { misfit_columns: BTreeSet::new(), unfit_values: 0, unfit_run: 0, ..self.clone() }
+    }
+
     pub fn encode(&self) -> String {
         serde_json::to_string(self).expect("the keys are numbers")
     }
@@ -51,6 +63,7 @@ impl Findings {
             }
         };
         observed.misfit_columns.iter().for_each(|name| add(&mut self.misfit_columns, name));
+        observed.rounded_columns.iter().for_each(|name| add(&mut self.rounded_columns, name));
         if self.has_old_rows {
             observed.merged_branches.iter().for_each(|names| add(&mut self.merged_branches, names));
         }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use futures_util::future::BoxFuture;
-use ottla_client_sdk::{Client, Topic};
+use ottla_client_sdk::{Client, Error, ErrorCode, Topic};
 use ottla_schema::typed::Value;
 
 use super::{Decoding, Resolver};
@@ -50,14 +50,20 @@ pub fn infer_schema<'a>(
         };
         let mut offsets = Vec::new();
         for (index, bounds) in source.bounds(&topic.metadata).await {
-            offsets.push(bounds.map(|bounds| (index, bounds.start..bounds.stable))?);
+            offsets.push(
+                bounds
+                    .map(|bounds| (index, bounds.start..bounds.stable))
+                    .map_err(InferError::of_partition)?,
+            );
         }
         let decoding = decoding.with_inference();
         let table = decoding.applied_to(&Default::default());
         let mut resolver = Resolver::new(&decoding, topic.name(), table, is_upsert);
         let sample = Sample::take(&source, &topic, &mut resolver, offsets).await;
-        if let Some(error) = &sample.error {
-            return Err(InferError::Sample(error.to_string()));
+        match &sample.error {
+            Some(error @ TableError::Retry(_)) => return Err(InferError::Unavailable(error.to_string())),
+            Some(error @ TableError::Paused { .. }) => return Err(InferError::Sample(error.to_string())),
+            None => {}
         }
         resolver.evolve(&sample);
         let inferred = &resolver.table().inferred;
@@ -72,9 +78,21 @@ pub fn infer_schema<'a>(
 #[derive(Debug, thiserror::Error)]
 pub enum InferError {
     #[error("cannot read the topic")]
-    Cluster(#[from] ottla_client_sdk::Error),
+    Cluster(#[from] Error),
+    /// A partition or the registry is offline, so a later attempt may succeed.
+    #[error("cannot read the topic: {0}")]
+    Unavailable(String),
     #[error("{0}")]
     Sample(String),
+}
+
+impl InferError {
+    fn of_partition(error: Error) -> InferError {
+        match error.code().is_some_and(ErrorCode::is_retriable) {
+            true => InferError::Unavailable(error.to_string()),
+            false => InferError::Cluster(error),
+        }
+    }
 }
 
 impl Sample {

@@ -18,7 +18,10 @@ pub(super) struct Remembered {
 
 impl Remembered {
     pub fn of(table: &State) -> Remembered {
-        let findings = table.findings.clone().unwrap_or_else(|| Findings::new(has_rows(table)));
+        let findings = table
+            .findings
+            .as_ref()
+            .map_or_else(|| Findings::new(has_rows(table)), |it| it.still_true_of(table));
         Remembered { decoding: table.decoding.clone(), findings, is_schema_replaced: false }
     }
 
@@ -61,6 +64,12 @@ impl MethodChoice {
             return Err(TableError::paused(
                 format!("the table has an inferred schema, but no {DECODING_PROPERTY}"),
                 "restore the property, or infer the schema again with --infer-schema",
+            ));
+        }
+        if new.infers() && new.is_binary {
+            return Err(TableError::paused(
+                "--value-type binary cannot be used, because the table was written with --infer-schema",
+                "leave out the option, or give --table another name to start a new table",
             ));
         }
         // Version 0.1.3 has stored only that there was a file, which is presumably this one.

@@ -239,14 +239,18 @@ impl<'a> Turn<'a> {
         pushed: Result<Option<String>, DataError>,
     ) -> Result<(), TableError> {
         let fits = self.writer.observed().last_fits;
-        let is_unknown = matches!(pushed, Ok(Some(_)))
-            && (resolved.lacks_schema(self.writer.columns().has_typed_fields())
-                || (resolved.is_from_file && fits == Some(false)));
+        let (is_known, is_unknown) = if resolved.is_from_file {
+            (fits == Some(true), fits == Some(false))
+        } else {
+            let is_unknown = matches!(pushed, Ok(Some(_)))
+                && resolved.lacks_schema(self.writer.columns().has_typed_fields());
+            (record.value.is_some_and(|value| !is_null_envelope(value)) && !is_unknown, is_unknown)
+        };
         if let Some(fits) = fits {
             self.remembered.findings.count_value(fits);
             self.has_fitting_value |= fits;
         }
-        self.has_known_value |= record.value.is_some_and(|value| !is_null_envelope(value)) && !is_unknown;
+        self.has_known_value |= is_known;
         self.has_unknown_schema |= is_unknown;
         if let Some(error) = pushed.map_err(|error| self.failure.insert(error.into()).clone())? {
             let log = self.topic.log(record.partition);
@@ -284,7 +288,7 @@ impl<'a> Turn<'a> {
             return Ok(());
         }
         if !self.has_known_value && !self.shared.options.accepted.iter().any(|id| id == UNKNOWN_SCHEMAS) {
-            let first = self.first_bad_row.as_deref().unwrap_or_default();
+            let first = self.first_bad_row.as_deref().unwrap_or("it declares none of their fields");
             let problem = match self.remembered.decoding.current.has_file() {
                 true => "the schema file fits none of the next records",
                 false => "no schema was found for any of the next records",
@@ -292,7 +296,7 @@ impl<'a> Turn<'a> {
             return Err(TableError::paused(
                 format!("{problem} ({first})"),
                 &format!(
-                    "check --registry and --schema-file, or store the records as errors with \
+                    "check --registry and --schema-file, or store the values only in kafka_raw with \
                      --accept {UNKNOWN_SCHEMAS}"
                 ),
             ));

@@ -57,7 +57,11 @@ fn a_schema_may_be_deleted_or_registered_later() {
 
 #[test]
 fn rows_with_the_rules_of_0_1_3_match() {
-    use crate::data::{encode::OpenFile, layout::Layout, row::RowBuilder};
+    use crate::data::{
+        encode::OpenFile,
+        layout::Layout,
+        row::{Role, RowBuilder},
+    };
     let (union, integer) = (avro(&[("u", r#"["int","long"]"#)]), json_schema(r#""n":{"type":"integer"}"#));
     let envelope = br#"{"schema":null,"payload":null}"#;
     let (small, misfit) = (union.record(&[0, 2]), integer.record(br#"{"n":"x"}"#));
@@ -74,7 +78,7 @@ fn rows_with_the_rules_of_0_1_3_match() {
         rows.prepare(&union.reader, union.reader.root()).unwrap();
         let layout = Arc::new(Layout::new(&table.stored.0.fields).unwrap());
         let mut file = OpenFile::new(layout.clone());
-        rows.append(&layout, &mut file.batch, &record, &body).unwrap();
+        rows.append(&layout, &mut file.batch, &record, &body, Role::Appended).unwrap();
         let (mut verifier, mut found) = (Verifier::new(table.open().unwrap()), Vec::new());
         verifier.read(file.finish(None).unwrap().bytes, &mut |_, row| found.push(row)).unwrap();
         assert_eq!(verifier.compare(&found[0], &record).unwrap(), Verdict::Same);

@@ -80,8 +80,120 @@ fn a_schema_file_is_remembered_until_another_replaces_it() {
     let other = schema_file(&lake, "b.json", r#"{"properties":{"b":{"type":"integer"}}}"#);
     assert!(notes(&lake, &other).contains("values are now decoded with --schema-file"));
     lake.produce("t", r#"{"a":3}"#);
-    for text in [notes(&lake, "t"), warnings(&lake)] {
+    assert!(lake.table("sync --once t", 1)["error"].to_string().contains("declares none of their fields"));
+    for text in [notes(&lake, "t --accept unknown-schemas"), warnings(&lake)] {
         assert!(text.contains("the schema fits none of 1 record"), "{text}");
     }
     lake.assert_exact("t", 3, 0);
+}
+
+#[test]
+fn fields_of_mixed_kinds_are_named() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t", "{\"city\":\"Oslo\",\"n\":1,\"lines\":[{\"sku\":1},{\"sku\":\"a\"}]}\n{\"city\":0}\n");
+    let inferred = text(&run(&broker, &words("schema infer t")).stderr).to_string();
+    for text in [inferred, notes(&lake, "t --infer-schema"), warnings(&lake)] {
+        assert!(text.contains("strings have quotes: city, lines[].sku"), "{text}");
+    }
+}
+
+#[test]
+fn only_columns_that_round_whole_numbers_are_named() {
+    let broker = options().start();
+    let number = json!({"type": "number"});
+    let schema = json!({"properties": {"id": number, "sum": number, "ratio": number}}).to_string();
+    for is_inferred in [true, false] {
+        let lake = Lake::new(&broker);
+        if is_inferred {
+            lake.ottla("topic create t");
+            let lines = [
+                r#"{"id":1234567890123456789,"ratio":0.99999999999999999999}"#,
+                r#"{"id":1.0,"ratio":6.0221407600000001234e23}"#,
+                r#"{"sum":1234567890123456789.0,"ratio":1152921504606846976}"#,
+            ];
+            lake.produce("t", &lines.join("\n"));
+        }
+        let file = schema_file(&lake, "a.json", &schema);
+        for text in [notes(&lake, if is_inferred { "t --infer-schema" } else { &file }), warnings(&lake)] {
+            let is_named = |name: &str| text.contains(&format!("column {name} is a double and has rounded"));
+            assert_eq!(["id", "sum", "ratio"].map(is_named), [true, true, false], "{text}");
+        }
+    }
+}
+
+#[test]
+fn a_schema_file_without_any_of_the_fields_does_not_replace_rows_silently() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    let produce = |lines: &str| said_with(&broker, &["produce", "t", "-k", "\t"], lines.as_bytes());
+    let right = schema_file(&lake, "a.json", r#"{"properties":{"a":{"type":"integer"}}}"#);
+    let wrong = schema_file(&lake, "b.json", r#"{"properties":{"b":{"type":"integer"}}}"#);
+    produce("k\t{\"a\":1}\n");
+    assert_eq!(notes(&lake, &format!("{right} --upsert")), "");
+    produce("k\t{\"a\":2}\nempty\t{}\n");
+    assert!(lake.table(&format!("sync --once {wrong}"), 1)["error"].to_string().contains("fits none"));
+    assert_eq!(notes(&lake, "t"), "");
+    produce("k\t{\"c\":3}\n");
+    assert!(notes(&lake, "t").contains("declares none of the value's fields"));
+    assert!(warnings(&lake).contains("1 row with a kafka_error"));
+}
+
+#[test]
+fn binary_values_are_refused_for_an_inferred_table() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t", r#"{"n":1}"#);
+    assert_eq!(notes(&lake, "t --infer-schema"), "");
+    let error = lake.table("sync --once t --value-type binary", 1)["error"].to_string();
+    assert!(error.contains("--value-type binary cannot be used"), "{error}");
+    lake.produce("t", &"not JSON\n".repeat(10));
+    let text = notes(&lake, "t");
+    assert!(text.contains("fits none of 10 records") && !text.contains("--schema-file"), "{text}");
+    assert_eq!(lake.table("status t", 0)["decoding"], "--infer-schema");
+}
+
+#[test]
+fn a_warning_about_null_cells_ends_with_the_last_error_row_of_an_upsert_table() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    let sync = |value: &str| {
+        said_with(&broker, &["produce", "t", "-k", "\t"], format!("k\t{value}\n").as_bytes());
+        notes(&lake, "t --upsert --infer-schema");
+        warnings(&lake)
+    };
+    assert_eq!(sync(r#"{"n":1,"m":1}"#), "[]");
+    assert!(sync(r#"{"n":"none","m":1}"#).contains("column n is null"));
+    assert_eq!(sync(r#"{"n":2,"m":1}"#), "[]");
+    let text = sync(r#"{"n":2,"m":"none"}"#);
+    assert!(text.contains("column m is null") && !text.contains("column n is null"), "{text}");
+}
+
+#[test]
+fn inference_reports_an_offline_partition_as_unreachable() {
+    let broker = options().set("ottla.faults.enable", true).start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t", r#"{"n":1}"#);
+    for api in ["list-offsets", "fetch"] {
+        lake.ottla(&format!("fault add error NOT_LEADER_OR_FOLLOWER --topic t --api {api} --times 1"));
+        let output = run(&broker, &words("schema infer t"));
+        assert_eq!(output.status.code(), Some(4), "{api}: {output:?}");
+    }
+}
+
+#[test]
+fn a_row_that_lacks_one_value_is_not_called_undecodable() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    lake.produce("t", r#"{"a":"none"}"#);
+    let file = schema_file(&lake, "a.json", r#"{"properties":{"a":{"type":"integer"}}}"#);
+    let line = format!("table sync --once {file} --to {}", lake.directory.path().display());
+    let output = run(&broker, &words(&line));
+    assert!(text(&output.stdout).contains("added 1 row (1 with kafka_error)"), "{output:?}");
 }
