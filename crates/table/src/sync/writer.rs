@@ -353,7 +353,7 @@ impl TableWriter {
             self.shared.note(
                 topic,
                 format!(
-                    "undecodable records are stored in kafka_error and kafka_raw; the first is at {first}"
+                    "rows with errors have the reason in kafka_error and the value in kafka_raw; the first is at {first}"
                 ),
             );
         }

@@ -142,7 +142,8 @@ impl Writer {
             }
             // Some writers stay, so that what they remember can become outdated.
             let may_stay = is_concurrent && !self.shared.options.is_once;
-            if error.is_none() && !has_more && !has_advanced && !(may_stay && self.world.below(8) > 0) {
+            let is_busy = error.is_some() || has_more || has_advanced;
+            if !(is_busy || may_stay && self.world.below(8) > 0) {
                 error = Some(maintain(self.table()).await.err()?);
             }
             if let Some(Response::Restart(recovery)) = error.as_ref().map(|it| self.world.get().respond(it)) {
