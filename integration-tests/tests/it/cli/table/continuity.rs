@@ -197,7 +197,8 @@ fn records_are_recognized_after_the_schema_file_has_changed() {
     lake.table(&with_field("a"), 0);
     // The third record returns unchanged, and then twice with another value. The first answer remains in the
     // command, and must not apply to the second incident.
-    let mut command = with_field("b");
+    // The file declares no field of that record.
+    let mut command = with_field("b") + " --accept unknown-schemas";
     for (answer, rows) in [(None, 0), (Some("same"), 0), (Some("new"), 1)] {
         lake.ottla("topic delete t");
         lake.ottla("topic create t -c retention.ms=-1");
