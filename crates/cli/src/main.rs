@@ -99,6 +99,10 @@ fn run(options: Options) -> Result<ExitCode> {
             out.flush()?;
             return Ok(ExitCode::SUCCESS);
         }
+        // It runs as a service, and its merges need much memory for a short time.
+        Command::Table(ref args) if matches!(args.command, table::TableCommand::Sync(_)) => {
+            ottla_resolver::release_freed_memory();
+        }
         _ => {}
     }
     let runtime =

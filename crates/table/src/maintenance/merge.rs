@@ -12,7 +12,7 @@ use crate::iceberg::manifest_list::Manifest;
 use crate::iceberg::update::Update;
 
 /// A merged file is built in memory, and can be half as large again.
-pub(super) const FILE_TARGET: Size = Size { count: u64::MAX, bytes: 48 << 20 };
+const FILE_TARGET: Size = Size { count: u64::MAX, bytes: 48 << 20 };
 const MANIFEST_TARGET: Size = Size { count: MANIFEST_FILES_MAX as u64, bytes: 2 << 20 };
 /// A pass begins no further merge after this much input.
 pub(super) const PASS_BYTES_MAX: u64 = 128 << 20;

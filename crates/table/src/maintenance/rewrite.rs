@@ -5,13 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::merge::{FILE_TARGET, PASS_BYTES_MAX};
+use super::merge::PASS_BYTES_MAX;
 use super::size_classes::{self, Size};
 use crate::catalog::TableError;
 use crate::commit::{Draft, LiveFile, MANIFEST_FILES_MAX, StagedFile, Table};
 use crate::data::{Merger, write_position_deletes};
 use crate::iceberg::manifest::{Content, Status};
 
+/// Half of the size for appending tables, because the index of keys needs memory too, and files are rewritten again.
+const FILE_TARGET: Size = Size { count: u64::MAX, bytes: 24 << 20 };
 /// A data file is rewritten when one in this many rows is deleted. Each deletion then costs at most two rewritten rows.
 const DELETED_SHARE: u64 = 3;
 /// Larger files are from another engine. They are only removed when all of their rows are deleted.
