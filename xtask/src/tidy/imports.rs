@@ -160,12 +160,7 @@ const TABLE: &[Row] = &[
         never: &[],
         words: &[],
     },
-    Row {
-        package: "ottla-dump",
-        imports: &["ottla-protocol", "ottla-tier"],
-        never: &[],
-        words: &[],
-    },
+    Row { package: "ottla-dump", imports: &["ottla-protocol", "ottla-tier"], never: &[], words: &[] },
     Row {
         package: "ottla",
         imports: &[
