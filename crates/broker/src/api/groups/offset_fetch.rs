@@ -193,10 +193,14 @@ impl OffsetLookup<'_> {
         };
         let shard = self.state.groups.shard_of(self.image, &group.group_id);
         let fetched = shard.and_then(|shard| {
-            // If another broker may have accepted later commits, a consumer would read records again.
-            let checked = self.state.controller.check_ends(shard.partition());
-            checked.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
-            shard.read(look).flatten()
+            let fetched = shard.read(look).flatten();
+            // If another broker may have accepted later commits, a consumer would read records again. A shard that is loading needs
+            // no check, which would wait until the log is open.
+            if !matches!(fetched, Err(ErrorCode::CoordinatorLoadInProgress)) {
+                let checked = self.state.controller.check_ends(shard.partition());
+                checked.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
+            }
+            fetched
         });
         let mut fetched = fetched.unwrap_or_else(|code| refused(group.group_id, retriable(code)));
         if group.topics.is_none() {
