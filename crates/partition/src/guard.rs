@@ -180,6 +180,10 @@ impl PartitionContext {
         match mutex.try_lock() {
             Ok(guard) => Ok(guard),
             Err(TryLockError::Poisoned(poisoned)) => Err(poisoned),
+            // The holder may be opening the log, which can read whole segments.
+            Err(TryLockError::WouldBlock) if !self.published.is_open.load(Ordering::Acquire) => {
+                self.while_others_continue(|| mutex.lock())
+            }
             Err(TryLockError::WouldBlock) => self.waiting_for_disk(|| mutex.lock()),
         }
     }

@@ -30,7 +30,7 @@ use ottla_transport::client::Client;
 
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::group_requests::{join, new_member};
-use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, code, until};
+use crate::tests::hardening::support::{DEADLINE, NONE, TestBroker, batch, code, list_offsets, until};
 
 const TOPIC: &str = "__consumer_offsets";
 /// The log of the partition in which group `g` lives, of the 50.
@@ -162,6 +162,31 @@ async fn nothing_is_told_before_all_is_loaded() {
     gated.open();
     until("the groups are loaded", || async { broker.fetch_group("g", "t").await.0 == NONE }).await;
     assert_eq!(broker.committed("g", "t").await, 5);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn waiting_for_a_log_that_is_being_opened_delays_no_other_client() {
+    let files = FaultyFiles::new();
+    let settings = ["log.dirs=/data", "offsets.topic.num.partitions=1"];
+    let broker = TestBroker::start_with(&files, &settings).await;
+    assert_eq!(broker.create("t", 1, &[]).await, NONE);
+    assert_eq!(broker.commit("g", "t", 5).await, NONE);
+    broker.stop().await;
+    let gated = GatedFiles::new(files.clone());
+    gated.close(Gate::Read, "__consumer_offsets-0/00000000000000000000.log");
+    let broker = TestBroker::start_on(&files, Arc::new(gated.clone()), &settings).await;
+    until("the opening of the log", || async { gated.is_reached() }).await;
+    let waiting = Client::connect(broker.broker.addresses()[0]).await.unwrap();
+    let others = async {
+        for offset in 0..10 {
+            assert_eq!(broker.produce("t", batch(1), -1).await, (NONE, offset));
+        }
+        assert_eq!(broker.fetch_group("g", "t").await, (code(CoordinatorLoadInProgress), None));
+        gated.open();
+    };
+    let (end, ()) = tokio::join!(list_offsets(&waiting, TOPIC, -1), others);
+    assert_eq!((end.error_code, end.offset), (NONE, 1));
     broker.stop().await;
 }
 
