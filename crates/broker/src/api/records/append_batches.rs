@@ -89,11 +89,14 @@ fn find_partition(
 ) -> Result<Arc<Partition>, Refusal> {
     check_copies_level(image).map_err(|(code, text)| Refusal(code, Some(text)))?;
     let topic = image.topic_by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
-    // A partition cannot tell a claim that was released from one that it has not heard of yet.
-    if topic.copy.as_ref().is_some_and(|copy| !copy.stage.is_closed() && copy.epoch >= request.copy_epoch) {
-        return Err(PartitionError::CopyFenced("the topic is open: its copy has ended".to_owned()).into());
+    // An open partition cannot tell a claim that has ended from one that it has not heard of yet.
+    match &topic.copy {
+        Some(copy) if copy.epoch < request.copy_epoch => Err(PartitionError::NotLeader.into()),
+        Some(copy) if !copy.stage.is_closed() => {
+            Err(PartitionError::CopyFenced("the topic is open: its copy has ended".to_owned()).into())
+        }
+        _ => Ok(state.partitions.partition(topic, request.partition_index)?),
     }
-    Ok(state.partitions.partition(topic, request.partition_index)?)
 }
 
 fn answer(call: Call, partition: Arc<Partition>, request: &AppendBatchesRequest) -> Reply {

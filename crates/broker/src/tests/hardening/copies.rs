@@ -202,6 +202,8 @@ async fn only_the_latest_claim_of_a_closed_topic_appends() {
     assert_eq!(append(latest).await, Ok((0, 1, -1)));
     broker.alter_copy(latest, CopyAction::Open, &[1]).await;
     assert_eq!(append(latest).await, Err(ProducerFenced));
+    // A failback may reach this broker before the metadata with its claim does.
+    assert_eq!(append(TestCopy { epoch: latest.epoch + 1, ..latest }).await, Err(NotLeaderOrFollower));
     assert_eq!(broker.produce("t", batch(1), -1).await, (NONE, 1));
     broker.stop().await;
 }
