@@ -85,3 +85,7 @@ pub(crate) const QUEUED_REQUEST_BYTES_MAX: u64 = 1 << 48;
 
 /// The most of `log.cleaner.io.buffer.size` that is used. Larger reads and writes are no faster.
 pub(crate) const CLEANER_BUFFER_BYTES_MAX: usize = 64 << 20;
+
+/// How long a broker tries to confirm that its metadata is current. It is longer than an election, and shorter than the five seconds
+/// after which our client tries another broker.
+pub(crate) const METADATA_CHECK_MAX: Duration = Duration::from_secs(3);

@@ -175,8 +175,8 @@ pub async fn export(args: ExportArgs, settings: &Settings, mut out: OutputWriter
         return Ok(ExitCode::SUCCESS);
     }
     let mut session = Session::start(settings, settings.client()?, out).await?;
-    let registry = session.registry()?;
-    let target = Target { client: &session.client, options: &session.options, registry: &registry };
+    let (registry, options) = (session.registry()?, session.require_current_broker().await?);
+    let target = Target { client: &session.client, options: &options, registry: &registry };
     let snapshot = Snapshot::read_all(target).await.map_err(plain)?;
     let (wanted, lacks) = apply::export(&snapshot);
     let exported = export::render(&wanted);
@@ -222,7 +222,8 @@ fn report_mistakes(mistakes: &[Mistake]) -> ExitCode {
 
 async fn reviewed_plan(contents: &Contents, session: &Session) -> Result<(Snapshot, Plan)> {
     let (wanted, registry) = (&contents.wanted, session.registry()?);
-    let target = Target { client: &session.client, options: &session.options, registry: &registry };
+    let options = session.require_current_broker().await?;
+    let target = Target { client: &session.client, options: &options, registry: &registry };
     let snapshot = Snapshot::read(target, wanted).await.map_err(plain)?;
     let mut plan = apply::plan(wanted, &snapshot);
     apply::review(target, wanted, &snapshot, &mut plan, contents.purpose).await.map_err(plain)?;
@@ -289,8 +290,8 @@ async fn settles(wanted: &Wanted, applied: &Plan, session: &Session) -> bool {
     let (deadline, mut pause) = (Instant::now() + SETTLE_MAX, SETTLE_PAUSE);
     loop {
         let left = async {
-            let registry = session.registry()?;
-            let target = Target { client: &session.client, options: &session.options, registry: &registry };
+            let (registry, options) = (session.registry()?, session.require_current_broker().await?);
+            let target = Target { client: &session.client, options: &options, registry: &registry };
             anyhow::Ok(apply::plan(wanted, &Snapshot::read(target, wanted).await.map_err(plain)?).steps.len())
         };
         let problem = match left.await {

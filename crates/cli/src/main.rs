@@ -142,6 +142,14 @@ fn run(options: Options) -> Result<ExitCode> {
 }
 
 async fn against_cluster(command: Command, session: &mut Session) -> Result<ExitCode> {
+    let needs_current_metadata = match &command {
+        // A diagnosis asks all brokers itself.
+        Command::Topic(args) => !matches!(args.command, topic::TopicCommand::Why { .. }),
+        other => matches!(other, Command::Config(_) | Command::User(_) | Command::Acl(_) | Command::Quota(_)),
+    };
+    if needs_current_metadata {
+        session.prefer_current_broker().await?;
+    }
     match command {
         Command::Topic(args) => topic::run(args.command, session).await,
         Command::Produce(args) => produce::run(args, session).await,

@@ -9,12 +9,13 @@ use anyhow::{Result, bail};
 use ottla_admin::error::PlanError;
 use ottla_admin::refusals;
 use ottla_admin::schemas::{Registry, Remote};
+use ottla_client_sdk::internals::{prefer_current_broker, time_limits};
 use ottla_client_sdk::{Acks, Admin, Client, ClientOptions, Error, ErrorCode, Producer, ProducerOptions};
 use ottla_protocol::text::printable;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::failure::{Denied, Failures, REFUSED, exit_code, grant, meant_by, tell_with_name};
+use crate::failure::{Denied, Failures, REFUSED, Unavailable, exit_code, grant, meant_by, tell_with_name};
 use crate::output::{OutputWriter, remark};
 use crate::platform;
 use crate::registry::RegistrySettings;
@@ -53,6 +54,34 @@ impl Session {
             timeout: settings.own_timeout,
             registry: settings.registry.clone(),
         })
+    }
+
+    /// Makes the following requests go to a broker whose metadata is current. Warns if there is none.
+    ///
+    /// # Errors
+    /// When no broker responds.
+    pub async fn prefer_current_broker(&self) -> Result<()> {
+        if prefer_current_broker(&self.client).await?.is_none() {
+            remark(&format!("warning: {UNCONFIRMED}"));
+        }
+        Ok(())
+    }
+
+    /// Waits for a broker whose metadata is current, and sends the following requests there. Returns options that log in at that broker.
+    ///
+    /// # Errors
+    /// [`Unavailable`] if there is none within the timeout.
+    pub async fn require_current_broker(&self) -> Result<ClientOptions> {
+        let deadline = Instant::now() + time_limits(&self.client).call_max;
+        loop {
+            if let Some(address) = prefer_current_broker(&self.client).await? {
+                return Ok(self.options.clone().bootstrap(&address));
+            }
+            if Instant::now() >= deadline {
+                bail!(Unavailable(format!("{UNCONFIRMED}: check `ottla health`")));
+            }
+            sleep(CONFIRM_PAUSE).await;
+        }
     }
 
     /// Administration of the cluster.
@@ -230,6 +259,10 @@ pub fn can_ask() -> bool {
 
 /// After this time without an answer, the user is told that the command is waiting.
 pub const SLOW_AFTER: Duration = Duration::from_secs(1);
+/// Why the state that a command reads cannot be relied on.
+const UNCONFIRMED: &str = "no broker can reach the controller, so the brokers' metadata may be out of date";
+/// The pause between two searches for a broker whose metadata is current.
+const CONFIRM_PAUSE: Duration = Duration::from_millis(250);
 /// For how many errors of one command the cluster is asked for reasons and similar names.
 const EXPLAINED_ERRORS_MAX: usize = 10;
 /// A supervisor may send a signal to the process and to its group. Signals within this time count as one.

@@ -30,7 +30,7 @@ use crate::tls::Tls;
 const METADATA_VERSIONS: (i16, i16) = (1, 12);
 /// How long to wait for a broker to accept a connection, or to answer a request that never waits in the broker, before
 /// another one is tried. For requests this is only the first limit: see [`Client::exchange_impatiently`].
-const SILENCE_MAX: Duration = Duration::from_secs(5);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Connection options of a [`Client`]; created by [`Client::options`].
 #[derive(Clone, Debug)]
@@ -179,6 +179,7 @@ impl ClientOptions {
             connections: Mutex::new(HashMap::new()),
             coordinators: Mutex::new(HashMap::new()),
             failures: Mutex::new(HashMap::new()),
+            preferred: Mutex::new(None),
             patience: Mutex::new(HashMap::new()),
             lacks_cluster_describe: AtomicBool::new(false),
         };
@@ -252,6 +253,8 @@ struct Shared {
     coordinators: Mutex<HashMap<(i8, Str), i32>>,
     /// When connecting to an address last failed, unless a later attempt succeeded. Such addresses are tried last.
     failures: Mutex<HashMap<String, Instant>>,
+    /// The address that is tried first; see [`prefer_current_broker`](crate::internals::prefer_current_broker).
+    preferred: Mutex<Option<String>>,
     /// Time limits above `SILENCE_MAX`, by address and name of the request, while a broker is slow to answer it.
     patience: Mutex<HashMap<(String, &'static str), Duration>>,
 }
@@ -569,12 +572,7 @@ impl Client {
     /// `Bootstrap` when no address can be reached; `Login` when a broker rejects the login; `Token`.
     pub(crate) fn any_connection(&self) -> BoxFuture<'_, Result<Arc<Connection>, Error>> {
         Box::pin(async move {
-            let mut addresses = self.broker_addresses();
-            for address in &self.shared.options.bootstrap {
-                if !addresses.contains(address) {
-                    addresses.push(address.clone());
-                }
-            }
+            let mut addresses = self.known_addresses();
             {
                 let failures = self.failures();
                 addresses.sort_by_key(|address| failures.get(address).copied());
@@ -601,6 +599,27 @@ impl Client {
             let last = Box::new(last.unwrap_or(Error::Closed("client")));
             Err(Error::Bootstrap { addresses: addresses.join(", "), last })
         })
+    }
+
+    /// The preferred address, those of the brokers, and the bootstrap addresses, in this order.
+    pub(crate) fn known_addresses(&self) -> Vec<String> {
+        let mut addresses = self.broker_addresses();
+        for address in &self.shared.options.bootstrap {
+            if !addresses.contains(address) {
+                addresses.push(address.clone());
+            }
+        }
+        let preferred = self.preferred_address();
+        addresses.sort_by_key(|address| Some(address) != preferred.as_ref());
+        addresses
+    }
+
+    pub(crate) fn preferred_address(&self) -> Option<String> {
+        self.shared.preferred.lock().expect("no panic under this lock").clone()
+    }
+
+    pub(crate) fn prefer_address(&self, address: String) {
+        *self.shared.preferred.lock().expect("no panic under this lock") = Some(address);
     }
 
     fn broker_addresses(&self) -> Vec<String> {

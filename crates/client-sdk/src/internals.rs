@@ -20,6 +20,7 @@ pub use crate::admin::findings::overdue::Overdue;
 pub use crate::admin::findings::wording::{command, counted, option};
 pub use crate::admin::group_types::streams_group;
 use crate::connection::Connection;
+pub use crate::current::prefer_current_broker;
 pub use crate::error::UNKNOWN_CONFIG_NAME;
 use crate::message::api_key;
 pub use crate::reading::aborted::AbortedFilter;

@@ -41,6 +41,7 @@ mod concurrent;
 mod connection;
 mod consumer;
 mod coordinator;
+mod current;
 mod error;
 mod group;
 mod heartbeats;

@@ -21,13 +21,16 @@ use ottla_protocol::generated::alter_tiers::AlterTiersRequest;
 use ottla_protocol::generated::create_topics::{
     CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
+use ottla_protocol::generated::list_partition_reassignments::ListPartitionReassignmentsRequest;
 use ottla_protocol::generated::records::BucketOwnerRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::server::LogGate;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, watch};
 
-use crate::limits::{IMPLICIT_LEADER_WAIT_MAX, LEADER_WAIT_MAX, LEADER_WAIT_MIN, REFUSED_TOPIC_LINES_MAX};
+use crate::limits::{
+    IMPLICIT_LEADER_WAIT_MAX, LEADER_WAIT_MAX, LEADER_WAIT_MIN, METADATA_CHECK_MAX, REFUSED_TOPIC_LINES_MAX,
+};
 use crate::membership::lease::Leases;
 use crate::membership::lifecycle::Lifecycle;
 use ottla_coordinator::ErrorResponse;
@@ -155,6 +158,14 @@ impl ControllerClient {
     /// See [`Lifecycle::confirm_leadership`].
     pub async fn confirm_leadership(self) {
         self.lifecycle.confirm_leadership(self.image).await;
+    }
+
+    /// Applies all metadata that the controller has committed by now. Returns false if that takes too long.
+    pub async fn confirm_metadata(&self) -> bool {
+        // Any request that changes nothing would do.
+        let request = ListPartitionReassignmentsRequest { topics: Some(Vec::new()), ..Default::default() };
+        let confirmed = async { self.applied(self.coordinator.ask(&request).await).await.is_ok() };
+        !self.is_isolated() && tokio::time::timeout(METADATA_CHECK_MAX, confirmed).await == Ok(true)
     }
 
     /// A copy that sends the client's identity to the coordinators.

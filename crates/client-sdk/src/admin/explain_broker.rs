@@ -22,7 +22,7 @@ type BrokerResponses = (Vec<(i32, ExplainBrokerResponse)>, Vec<i32>);
 /// A broker's id, and its history if it keeps one.
 type BrokerHistory = (i32, Option<ExplainedHistory>);
 
-const EXPLAIN_BROKER_VERSIONS: (i16, i16) = (0, 0);
+pub(crate) const EXPLAIN_BROKER_VERSIONS: (i16, i16) = (0, 0);
 /// How long a broker is waited for when another one has answered. One that has just died is still listed as online.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 

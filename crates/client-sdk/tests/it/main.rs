@@ -16,6 +16,7 @@ mod leaders;
 mod mock_broker;
 mod refusals;
 mod size_limits;
+mod stale_metadata;
 mod support;
 mod transaction_coordinator;
 mod transactions;

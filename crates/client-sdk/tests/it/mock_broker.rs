@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ottla_protocol::generated::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey,
 };
+use ottla_protocol::generated::explain_broker::{ExplainBrokerRequest, ExplainBrokerResponse};
 use ottla_protocol::generated::fetch::{
     AbortedTransaction, FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -94,6 +95,8 @@ pub struct BrokerState {
     pub metadata_requests: usize,
     /// Whether metadata responses are sent late, after their content was determined.
     pub is_slow: bool,
+    /// Whether it cannot confirm its metadata.
+    pub is_cut_off: bool,
     /// Whether the next metadata response contains a broker that has died.
     pub names_dead: bool,
     /// The next request of this API is executed, but its response is lost.
@@ -161,6 +164,7 @@ impl BrokerState {
             fetches: Vec::new(),
             metadata_requests: 0,
             is_slow: false,
+            is_cut_off: false,
             names_dead: false,
             lost: None,
             undecided: None,
@@ -312,6 +316,13 @@ impl Service for MockService {
                 Reply::bytes(call.frame(&response))
             }
             ApiKey::Metadata => self.answer_metadata(&mut call, &mut state),
+            ApiKey::ExplainBroker => {
+                let request: ExplainBrokerRequest = call.read();
+                let metadata_unconfirmed = request.check_metadata && state.is_cut_off;
+                Reply::bytes(
+                    call.frame(&ExplainBrokerResponse { metadata_unconfirmed, ..Default::default() }),
+                )
+            }
             ApiKey::ListOffsets => {
                 let request = call.read();
                 let frame = call.frame(&list_offsets(&mut state, &request));

@@ -29,6 +29,8 @@ pub struct ExplainBrokerRequest {
     pub history: Option<WantedHistory>,
     /// With IncludeClosedTopics: restricts HasPendingGroups to this group, which needs Describe on it. (versions 0+, tag 3, nullable in 0+)
     pub pending_group_id: Option<Str>,
+    /// Whether the broker first asks the controller, and applies all metadata that was committed before the request. That takes up to 3 seconds. (versions 0+, tag 4)
+    pub check_metadata: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -48,6 +50,7 @@ impl ExplainBrokerRequest {
                 1 => out.include_problems = r.bool(),
                 2 => out.history = r.nullable_struct(|r| WantedHistory::read(r, version)),
                 3 => out.pending_group_id = r.nullable_str(),
+                4 => out.check_metadata = r.bool(),
                 _ => return false,
             }
             true
@@ -82,6 +85,11 @@ impl ExplainBrokerRequest {
             if self.pending_group_id.is_some() {
                 w.tag(3, |w| {
                     w.nullable_str(&self.pending_group_id);
+                });
+            }
+            if self.check_metadata {
+                w.tag(4, |w| {
+                    w.bool(self.check_metadata);
                 });
             }
         });
@@ -263,6 +271,8 @@ pub struct ExplainBrokerResponse {
     pub availability: Option<ExplainedAvailability>,
     /// With IncludeProblems: what has used the disks of the online log directories in the last few seconds. With WrittenTopics, only disks with replicas of those topics. Empty from earlier releases. (versions 0+, tag 8)
     pub disks: Vec<ExplainedDisk>,
+    /// With CheckMetadata: the broker has not reached the controller, so its metadata may be out of date. (versions 0+, tag 9)
+    pub metadata_unconfirmed: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -294,6 +304,7 @@ impl ExplainBrokerResponse {
                 6 => out.copy_problems = r.array(18, |r| ExplainedCopyProblem::read(r, version)),
                 7 => out.availability = r.nullable_struct(|r| ExplainedAvailability::read(r, version)),
                 8 => out.disks = r.array(5, |r| ExplainedDisk::read(r, version)),
+                9 => out.metadata_unconfirmed = r.bool(),
                 _ => return false,
             }
             true
@@ -360,6 +371,11 @@ impl ExplainBrokerResponse {
             if !self.disks.is_empty() {
                 w.tag(8, |w| {
                     w.array(&self.disks, |w, x| x.write(w, version));
+                });
+            }
+            if self.metadata_unconfirmed {
+                w.tag(9, |w| {
+                    w.bool(self.metadata_unconfirmed);
                 });
             }
         });

@@ -75,6 +75,31 @@ fn the_command_reads_and_describes_a_topic_on_the_last_broker() {
 }
 
 #[test]
+fn commands_say_when_no_broker_can_confirm_its_metadata() {
+    const UNCONFIRMED: &str = "metadata may be out of date";
+    let mut cluster = Cluster::combined(&[]);
+    create_topic(&cluster);
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("topics.yaml");
+    std::fs::write(&file, said(&cluster, &["export"])).expect("a file");
+    let diff = ["diff", file.to_str().expect("text")];
+    assert_eq!(run(&cluster, &diff).status.code(), Some(0));
+    assert_eq!(text(&run(&cluster, &["topic", "list"]).stderr), "");
+    leave_only(&mut cluster, 3);
+
+    for (arguments, code) in [
+        (&["topic", "list"][..], 0),
+        (&["quota", "list"], 0),
+        (&["export", "--timeout", "2s"], 4),
+        (&[&diff[..], &["--timeout", "2s"]].concat(), 4),
+    ] {
+        let output = run(&cluster, arguments);
+        assert!(text(&output.stderr).contains(UNCONFIRMED), "{arguments:?}: {output:?}");
+        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {output:?}");
+    }
+}
+
+#[test]
 fn dead_coordinators_are_not_reported_as_broken_links() {
     let mut cluster = Cluster::start(&[]);
     create_topic(&cluster);

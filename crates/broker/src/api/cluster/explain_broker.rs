@@ -64,11 +64,19 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let view = View { own_only: restricted.map(|access| access.principal().to_string()), access };
     raw.respond(|_, request| {
         let response = handle(state, &image, &view, &request, version);
-        if request.check_remote_storage {
+        let response = if request.check_remote_storage {
             with_bucket_problem(&state.partitions, response)
         } else {
             HandlerResponse::Now(response)
+        };
+        if !request.check_metadata {
+            return response;
         }
+        let controller = state.controller.clone();
+        HandlerResponse::Later(Box::pin(async move {
+            let metadata_unconfirmed = !controller.confirm_metadata().await;
+            ExplainBrokerResponse { metadata_unconfirmed, ..response.ready().await }
+        }))
     })
 }
 
