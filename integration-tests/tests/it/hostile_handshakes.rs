@@ -68,6 +68,20 @@ impl Fixture {
     }
 }
 
+#[test]
+fn a_client_that_exits_during_its_handshake_is_recorded_without_a_warning() {
+    const REASON: &str = "closed the connection during the TLS handshake";
+    let (tls, secured) = (Tls::issue(), free_port());
+    let mut broker = tls.options(secured).start();
+    let mut client = connected(([127, 0, 0, 1], secured).into(), 1).remove(0);
+    tls.session().write_tls(&mut client).expect("a connection");
+    drop(client);
+    wait_until(Duration::from_secs(30), "the log line", || broker.log_text().contains(REASON).then_some(()));
+    broker.stop();
+    let log = broker.log_text();
+    assert!(!log.lines().any(|line| line.contains(REASON) && line.contains("WARN")), "{log}");
+}
+
 /// Ten thousand connections that never finish a handshake: a quarter of them sends nothing, one sends the beginning and
 /// then a byte now and then, one stops before its second message, and one leaves as much of a message unfinished as is
 /// allowed.

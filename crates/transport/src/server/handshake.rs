@@ -28,7 +28,9 @@ use crate::limits::{
     ALERT_LINGER_BYTES_MAX, ALERT_LINGER_MAX, HANDSHAKE_MAX, HANDSHAKE_PLACE_MIN, HANDSHAKES_MAX,
     TLS_UNREAD_BYTES_MAX,
 };
-use crate::tls::{ServerTls, explain_handshake, is_certificate_rejection, with_rejected_subject};
+use crate::tls::{
+    ServerTls, explain_handshake, is_certificate_rejection, is_disconnection, with_rejected_subject,
+};
 
 /// First byte of a TLS handshake.
 pub(super) const TLS_HANDSHAKE: u8 = 0x16;
@@ -228,6 +230,8 @@ impl Drop for PendingHandshake<'_> {
 pub(super) enum HandshakeError {
     /// The client has disconnected without sending anything, as checks of a port do.
     Gone,
+    /// The client has disconnected during the handshake. It may have exited, or have rejected the certificate without saying so.
+    Abandoned(String),
     /// The server needs its place.
     Closed(Command),
     /// A reason for the log.
@@ -239,7 +243,13 @@ pub(super) enum HandshakeError {
 impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> HandshakeError {
         let reason = explain_handshake(&error);
-        if is_certificate_rejection(&error) { Self::Certificate(reason) } else { Self::Reason(reason) }
+        if is_certificate_rejection(&error) {
+            Self::Certificate(reason)
+        } else if is_disconnection(&error) {
+            Self::Abandoned(reason)
+        } else {
+            Self::Reason(reason)
+        }
     }
 }
 

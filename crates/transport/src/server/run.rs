@@ -348,6 +348,10 @@ fn admit_tls(
                 let unread = TLS_UNREAD_BYTES_MAX;
                 shared.tasks.spawn(Connection::new(stream, unread, service, memories, options, registration));
             }
+            // Not a warning, since healthy clients also exit while they connect to further brokers.
+            Some(Err(HandshakeError::Abandoned(reason))) => {
+                registration.service().failed(registration.info(), Failure::Handshake, &reason)
+            }
             Some(Err(HandshakeError::Reason(reason))) => {
                 log_bad_end(&registration, Some(Failure::Handshake), &reason)
             }

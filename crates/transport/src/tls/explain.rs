@@ -16,12 +16,19 @@ pub fn explain(error: &io::Error) -> String {
 
 /// Like [`explain`], for a handshake, during which the other side should not close the connection.
 pub(crate) fn explain_handshake(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
-            "it closed the connection during the TLS handshake".to_owned()
-        }
-        _ => explain(error),
+    if is_disconnection(error) {
+        "it closed the connection during the TLS handshake".to_owned()
+    } else {
+        explain(error)
     }
+}
+
+/// Whether the other side has closed the connection without giving a reason.
+pub(crate) fn is_disconnection(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe
+    )
 }
 
 pub(super) fn describe(error: &Error) -> String {

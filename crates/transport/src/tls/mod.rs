@@ -27,7 +27,7 @@ mod trust;
 pub use client::{ClientTls, https_config};
 pub use explain::explain;
 #[cfg(feature = "server")]
-pub(crate) use explain::explain_handshake;
+pub(crate) use explain::{explain_handshake, is_disconnection};
 #[cfg(feature = "server")]
 pub use java_pattern::{JavaPattern, Undecided, java_pattern_matches};
 pub use keys::BadKey;
