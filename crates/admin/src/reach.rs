@@ -16,6 +16,8 @@ pub const PROBES_MAX: usize = 64;
 /// For how long an address is tried again, and after which pause.
 const PROBE_RETRIES_MAX: Duration = Duration::from_secs(1);
 const PROBE_PAUSE: Duration = Duration::from_millis(200);
+/// The other bootstrap addresses are tried only if the first takes longer than this. A broker records an abandoned handshake as an error.
+const HEAD_START: Duration = Duration::from_millis(500);
 
 /// A broker that does not answer at its advertised address.
 #[derive(Serialize)]
@@ -40,8 +42,11 @@ impl Reach {
     /// When no bootstrap address answers.
     pub fn of(options: &ClientOptions, admin: Admin) -> LocalBoxFuture<'_, Result<Reach, Error>> {
         Box::pin(async move {
-            let probes = options.addresses()?.iter().map(|address| {
+            let probes = options.addresses()?.iter().enumerate().map(|(index, address)| {
                 Box::pin(async move {
+                    if index > 0 {
+                        sleep(HEAD_START).await;
+                    }
                     let admin = probe(options, address).await?.admin();
                     Ok::<_, Error>((admin.describe_cluster().await?, admin))
                 })
