@@ -36,6 +36,7 @@ use ottla_protocol::generated::produce::{
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::records::{Builder, Compression};
 use ottla_protocol::wire::Records;
+use ottla_storage::directory::DirectoryError;
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_test_support::TimedOut;
@@ -110,6 +111,25 @@ fn shell() -> Shell {
     Shell::new(CONTROL.handle().clone())
 }
 
+/// The last tasks of a stopped broker can hold the locks of its directories for a moment. A process or an embedded broker ends them with
+/// its runtimes, but here the next broker starts on the same ones.
+async fn start_when_unlocked(
+    overrides: &[&str],
+    shell: &Shell,
+    files: Arc<dyn Files>,
+) -> anyhow::Result<Broker> {
+    let end = Instant::now() + DEADLINE;
+    loop {
+        match Broker::start_on(config(overrides), shell.clone(), files.clone()).await {
+            Err(error) if matches!(error.downcast_ref(), Some(DirectoryError::Locked { .. })) => {
+                TimedOut::check(end, "the previous broker to release its directories");
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            started => return started,
+        }
+    }
+}
+
 impl TestBroker {
     /// With one log directory, `/data`.
     pub async fn start(files: &FaultyFiles) -> TestBroker {
@@ -123,7 +143,7 @@ impl TestBroker {
     /// On `storage`, which is made of `files`.
     pub async fn start_on(files: &FaultyFiles, storage: Arc<dyn Files>, overrides: &[&str]) -> TestBroker {
         let shell = shell();
-        let broker = Broker::start_on(config(overrides), shell.clone(), storage).await.unwrap();
+        let broker = start_when_unlocked(overrides, &shell, storage).await.unwrap();
         shell.health.set_started();
         let client = Client::connect(broker.addresses()[0]).await.unwrap();
         TestBroker { broker, shell, client, files: files.clone() }
@@ -151,7 +171,7 @@ impl TestBroker {
 
     /// Why it does not start.
     pub async fn refusal(files: &FaultyFiles, overrides: &[&str]) -> String {
-        let started = Broker::start_on(config(overrides), shell(), files.shared()).await;
+        let started = start_when_unlocked(overrides, &shell(), files.shared()).await;
         format!("{:#}", started.map(|_| ()).unwrap_err())
     }
 
