@@ -1,7 +1,7 @@
 //! Keeps a follower's log from being truncated on the word of a leader that may have lost records. `ottla_cluster::replica` decides; this
 //! module supplies what only the log knows.
 
-use ottla_cluster::image::Uploaded;
+use ottla_cluster::image::PartitionTier;
 use ottla_cluster::replica::{EpochEnd, Objection, Truncation};
 use ottla_protocol::ids::Offset;
 use ottla_storage::log::{CopyState, Log};
@@ -20,7 +20,7 @@ impl FetchHandler<'_> {
         local_end: Option<EpochEnd>,
         to: Offset,
     ) -> Option<Result<FetchEffect, PartitionError>> {
-        let uploaded = self.tiering.as_ref().and_then(|tiering| tiering.uploaded());
+        let tier = self.tiering.as_ref().map(|tiering| tiering.tier());
         let truncation = Truncation {
             to,
             accepted: data.accepted_objection,
@@ -29,7 +29,7 @@ impl FetchHandler<'_> {
                 .core
                 .slot
                 .log()
-                .is_some_and(|log| continues(log, data, local_end, uploaded)),
+                .is_some_and(|log| continues(log, data, local_end, tier)),
         };
         let objection = self.core.replica.object_to(truncation)?;
         if self.core.replica.objection().is_none() {
@@ -48,16 +48,18 @@ fn continues(
     log: &Log,
     data: &FetchedData<'_>,
     local_end: Option<EpochEnd>,
-    uploaded: Option<Uploaded>,
+    tier: Option<PartitionTier>,
 ) -> bool {
     let Some((leaders, local)) = data.fetched.diverging.zip(local_end) else { return false };
     // A leader without local records does not know their epochs, and answers with whichever epoch it is asked for.
     let leaders_start = data.tiers.map_or(data.log_start_offset, |tiers| tiers.local_start);
-    let continues_bucket = uploaded.is_some_and(|it| {
+    let continues_bucket = tier.and_then(|tier| tier.uploaded).is_some_and(|it| {
         it.end >= leaders.end && log.epochs().epoch_at(it.end.plus(-1)) == Some(it.end_epoch)
     });
     let is_compared = leaders_start < leaders.end || leaders_start <= log.start_offset() || continues_bucket;
-    let has_deleted = log.log_start_offset() < data.log_start_offset;
+    // The start of a tiered partition is in the metadata, so this replica would apply it as a leader.
+    let own_start = log.log_start_offset().max(tier.map_or(Offset(0), |tier| tier.log_start));
+    let has_deleted = own_start < data.log_start_offset;
     // Batches of a copy that were never committed must not appear after another run has taken over, or the copy has ended.
     let is_copied = match log.config().copy {
         CopyState::None => false,

@@ -10,7 +10,7 @@ mod upload;
 
 use std::sync::Arc;
 
-use ottla_cluster::image::{PartitionTier, Uploaded};
+use ottla_cluster::image::PartitionTier;
 use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::replica::Replica;
 use ottla_cluster::tiering::{TierChange, TierRequest};
@@ -102,8 +102,9 @@ impl Tiering {
         self.is_cut_off && replica.leadership().is_some()
     }
 
-    pub(crate) fn uploaded(&self) -> Option<Uploaded> {
-        self.tier.uploaded
+    /// The partition's tier in the metadata.
+    pub(crate) fn tier(&self) -> PartitionTier {
+        self.tier
     }
 }
 

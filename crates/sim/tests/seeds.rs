@@ -24,6 +24,11 @@ fn nothing_is_lost_whatever_goes_wrong() {
 }
 
 #[test]
+fn a_restored_leader_yields_although_the_tiered_log_start_has_moved() {
+    passed(73_618_366);
+}
+
+#[test]
 fn only_many_seeds_must_have_all_kinds_of_events() {
     let seen = [("kills", 1)].into();
     assert!(missing_events(1, &seen).is_empty());
