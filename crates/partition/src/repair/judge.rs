@@ -61,8 +61,22 @@ impl Missing<'_> {
                 break;
             }
             taken = Taken { size_bytes: taken.size_bytes + header.size_bytes(), next: header.next_offset() };
+            // Only a gap follows. The other replica may be unable to show that, if its next batch is damaged.
+            if self.is_whole_part(header) && until <= self.gaps_below {
+                taken.next = until;
+                break;
+            }
         }
         (taken.next > start).then_some(taken)
+    }
+
+    /// Whether the damaged part is a single batch with the same offsets. Compaction may have changed the rest of its header.
+    fn is_whole_part(&self, header: &BatchHeader) -> bool {
+        let DamagedPart { bytes, first, .. } = self.part;
+        first.as_ref().is_some_and(|own| {
+            (own.base_offset, own.next_offset()) == (header.base_offset, header.next_offset())
+                && own.size_bytes() as u64 == bytes.end - bytes.start
+        })
     }
 
     /// Whether this batch shows that the other log is not the same as this one around the damage.
@@ -158,6 +172,28 @@ mod tests {
         let mut corrupt = response(&[(10, 3), (12, 3)], 20);
         corrupt.records = [&corrupt.records[..corrupt.records.len() - 1], &[1]].concat().into();
         assert_eq!(taken(&corrupt, 0), Some((1, 12)));
+    }
+
+    #[test]
+    fn a_single_damaged_batch_before_a_gap_is_replaced_without_the_next_batch() {
+        let (first, bytes) = batch((10, 3), b"own");
+        let next_missing = |size_bytes: usize, gaps_below| {
+            let part = DamagedPart {
+                bytes: 0..size_bytes as u64,
+                from: Offset(10),
+                until: Some(Offset(14)),
+                epoch_before: LeaderEpoch(2),
+                first: Some(first.clone()),
+                following: Some(batch((14, 4), b"v").0),
+                why: String::new(),
+            };
+            let (offsets, epochs) = (Offset(10)..Offset(14), &LeaderEpochs::default());
+            let missing = Missing { part: &part, offsets, gaps_below: Offset(gaps_below), epochs };
+            missing.take(&response(&[(10, 3)], 20)).map(|taken| taken.next.0)
+        };
+        assert_eq!(next_missing(bytes.len(), i64::MAX), Some(14));
+        assert_eq!(next_missing(2 * bytes.len(), i64::MAX), Some(12), "another batch may be damaged");
+        assert_eq!(next_missing(bytes.len(), 0), Some(12), "the log has no gaps");
     }
 
     #[test]
