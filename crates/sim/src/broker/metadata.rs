@@ -374,7 +374,9 @@ fn answer_of(
             isr: partition.isr.iter().copied().map(BrokerId).collect(),
         }),
         Some(ErrorCode::IneligibleReplica) => Err(ProposalError::Refused),
-        Some(ErrorCode::NotController) => Err(ProposalError::Unknown),
+        Some(ErrorCode::NotController | ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition) => {
+            Err(ProposalError::Unknown)
+        }
         _ => Err(ProposalError::Stale),
     }
 }

@@ -163,12 +163,9 @@ fn answer_of(partition: &ResponsePartitionData) -> Result<ProposalAnswer, Propos
             Err(ProposalError::Refused)
         }
         Some(
-            ErrorCode::FencedLeaderEpoch
-            | ErrorCode::InvalidUpdateVersion
-            | ErrorCode::NewLeaderElected
-            | ErrorCode::UnknownTopicId
-            | ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::FencedLeaderEpoch | ErrorCode::InvalidUpdateVersion | ErrorCode::NewLeaderElected,
         ) => Err(ProposalError::Stale),
+        // That includes an unknown topic or partition: a controller that was replaced may not know it yet.
         _ => Err(ProposalError::Unknown),
     }
 }
@@ -358,6 +355,7 @@ mod tests {
         assert_eq!(of(ErrorCode::IneligibleReplica), Err(ProposalError::Refused));
         assert_eq!(of(ErrorCode::InvalidUpdateVersion), Err(ProposalError::Stale));
         assert_eq!(of(ErrorCode::NotController), Err(ProposalError::Unknown));
+        assert_eq!(of(ErrorCode::UnknownTopicId), Err(ProposalError::Unknown));
         assert!(answers_of(&Err(ErrorCode::RequestTimedOut)).is_empty(), "no proposal has an answer");
     }
 }
