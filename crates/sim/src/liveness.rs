@@ -4,7 +4,8 @@
 //! * A partition with enough replicas in the healthy part of the cluster never goes longer than
 //!   [`WRITE_GAP_US_MAX`] without acknowledging a write with acks=all. If it has no producer, it ends up with an
 //!   ISR that could commit one. The exception is a leader that nobody can fetch from and that may commit alone:
-//!   it keeps its `acks=1` records, and has the lag limit in addition.
+//!   it keeps its `acks=1` records, and has the lag limit in addition. So has a broker that loses large messages on all
+//!   links, if the lag limit is shorter than the detection of that.
 //! * A leader that was replaced stops acknowledging writes with acks=1 (`history::replaced`).
 //! * Once the controller routes around a blocked link, it continues to do so while a partition could use that link.
 //! * In half of the runs, a second broker then stops for good. The partitions that still have enough healthy
@@ -143,7 +144,8 @@ impl World {
             let expected =
                 with_acks_all.filter(|it| self.has_healthy_replicas(outage, self.partition(it.tp())));
             let since_us = |tp: Tp| {
-                let waits_for_lag = self.keeps_records(outage, self.partition(tp));
+                let waits_for_lag =
+                    self.keeps_records(outage, self.partition(tp)) || self.evicts_twice(outage);
                 began_us + if waits_for_lag { 1000 * self.config.lag_ms_max.unsigned_abs() } else { 0 }
             };
             let oldest = expected
@@ -206,6 +208,15 @@ impl World {
             && !outage.fault.blocks_metadata()
             && outage.down != Some(partition.leader)
             && !partition.isr.iter().any(can_fetch)
+    }
+
+    /// Whether a leader may evict its followers before they report the loss of large messages. After the handover, the ISR then cannot
+    /// do without the former leader, which is admitted untested and has to be evicted in turn.
+    fn evicts_twice(&self, outage: &Outage<'_>) -> bool {
+        outage.fault.blocked == Blocked::LargeMessages
+            && outage.fault.peers.len() > 1
+            && self.config.min_insync_replicas > 1
+            && self.config.lag_ms_max < LONG_LAG_MS
     }
 
     /// Whether some replica could lead with enough others in sync. Fencing may leave a single in-sync replica,

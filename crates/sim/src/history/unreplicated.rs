@@ -5,7 +5,8 @@
 //! * No successor could fetch the record, and the leader has reported that.
 //! * The change is not a handover: an operator has forced it, or has removed the leader's replica at once.
 //!
-//! A leader that was stalled knows that it may have been replaced, so it has no such excuse when it resumes.
+//! A leader that was stalled knows that it may have been replaced, so it has no such excuse when it resumes. That does not apply
+//! to the only in-sync or eligible replica: nothing but an unclean election can replace it.
 
 use std::collections::BTreeMap;
 
@@ -93,7 +94,10 @@ impl History {
                         known.asked_us.or(Some(env.now_us)).filter(|_| !now.handover.successors.is_empty());
                 } else if let Ok(former) = Address::try_from(before.leader.0) {
                     let known = self.unreplicated.remove(&tp).unwrap_or_default();
-                    if env.is_stalled_for_long(former) {
+                    let is_unclean = now.leader.0 >= 0 && now.loss_epoch == now.leader_epoch;
+                    if env.is_stalled_for_long(former)
+                        && !(is_unclean && before.isr == [before.leader] && before.eligible.is_empty())
+                    {
                         env.trace.count("leaders replaced in a stall");
                         self.replaced_in_stall.insert((tp, before.leader_epoch));
                     }
