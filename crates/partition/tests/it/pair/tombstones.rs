@@ -327,7 +327,9 @@ fn an_idle_session_carries_the_report_and_the_removal_offset() {
 
 #[test]
 fn a_repair_takes_no_deleted_value_from_an_outdated_replica() {
-    for restarts in [false, true] {
+    // Positions in the first batch. With its length intact, the damage is known to be that one batch, which any replica can replace.
+    let (length, records) = (11, 65);
+    for (restarts, position) in [(false, length), (true, length), (false, records), (true, records)] {
         let [leader, current, old] = [1, 2, 3].map(node);
         lead(&leader, 0, &[&current, &old]);
         ["first", "deleted", "last"].into_iter().for_each(|key| write(&leader, key, Some("v")));
@@ -338,14 +340,14 @@ fn a_repair_takes_no_deleted_value_from_an_outdated_replica() {
         assert_eq!([&leader, &old].map(deleted_key), [None, Some(true)]);
 
         // The damaged part reaches from the first batch to the next one that is left, and so includes the deleted value's offset.
-        leader.files.rot("/data/t-0/00000000000000000000.log".as_ref(), 65, 1).unwrap();
+        leader.files.rot("/data/t-0/00000000000000000000.log".as_ref(), position, 1).unwrap();
         assert!(leader.partition.confirm_damage(Offset(0)));
         let leader = if restarts {
             node_on(1, leader.files.crash_image(usize::MAX, Survival::All, 1))
         } else {
             leader
         };
-        assert!(!leader.repair(&[&old]), "restarts: {restarts}");
+        assert_eq!(leader.repair(&[&old]), position == records, "restarts: {restarts}, byte {position}");
         assert!(leader.repair(&[&current, &old]));
         assert_eq!(deleted_key(&leader), None);
     }
