@@ -260,7 +260,8 @@ pub fn can_ask() -> bool {
 /// After this time without an answer, the user is told that the command is waiting.
 pub const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// Why the state that a command reads cannot be relied on.
-const UNCONFIRMED: &str = "no broker can reach the controller, so the brokers' metadata may be out of date";
+const UNCONFIRMED: &str =
+    "no broker has confirmed that it reaches the controller, so the metadata may be out of date";
 /// The pause between two searches for a broker whose metadata is current.
 const CONFIRM_PAUSE: Duration = Duration::from_millis(250);
 /// For how many errors of one command the cluster is asked for reasons and similar names.

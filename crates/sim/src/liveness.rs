@@ -4,8 +4,8 @@
 //! * A partition with enough replicas in the healthy part of the cluster never goes longer than
 //!   [`WRITE_GAP_US_MAX`] without acknowledging a write with acks=all. If it has no producer, it ends up with an
 //!   ISR that could commit one. The exception is a leader that nobody can fetch from and that may commit alone:
-//!   it keeps its `acks=1` records, and has the lag limit in addition. So has a broker that loses large messages on all
-//!   links, if the lag limit is shorter than the detection of that.
+//!   it keeps its `acks=1` records, and has the lag limit in addition. That extra time also applies when a broker begins
+//!   to lose large messages on all links, and the lag limit expires before the loss is detected.
 //! * A leader that was replaced stops acknowledging writes with acks=1 (`history::replaced`).
 //! * Once the controller routes around a blocked link, it continues to do so while a partition could use that link.
 //! * In half of the runs, a second broker then stops for good. The partitions that still have enough healthy
@@ -214,6 +214,7 @@ impl World {
     /// do without the former leader, which is admitted untested and has to be evicted in turn.
     fn evicts_twice(&self, outage: &Outage<'_>) -> bool {
         outage.fault.blocked == Blocked::LargeMessages
+            && outage.down.is_none()
             && outage.fault.peers.len() > 1
             && self.config.min_insync_replicas > 1
             && self.config.lag_ms_max < LONG_LAG_MS
