@@ -39,10 +39,11 @@ fn ask_for_records(consumer: &mut Connection, topic: &Topic) {
     consumer.send_typed(&request, VERSION);
 }
 
-/// Consumers that have requested all records of a large topic.
+/// Consumers that have requested all records of a large topic. Their receive buffers are small, because thousands of full
+/// buffers of the default size exhaust the kernel's memory for TCP.
 pub fn consumers(address: SocketAddr, topic: &Topic, count: usize) -> Vec<Connection> {
     let ask = |_| {
-        let mut consumer = Connection::open(address);
+        let mut consumer = Connection::open_with_receive_buffer(address, 8192);
         ask_for_records(&mut consumer, topic);
         consumer
     };

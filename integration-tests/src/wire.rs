@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_protocol::generated::{ApiKey, ResponseHeader};
 use ottla_protocol::wire::{Message, Reader};
 use ottla_test_support::TimedOut;
-use rustix::net::{AddressFamily, SocketType, bind, connect, socket};
+use rustix::net::{AddressFamily, SocketType, bind, connect, socket, sockopt};
 use rustls::ClientConnection;
 
 const REPLY_MAX: Duration = Duration::from_secs(30);
@@ -52,6 +52,15 @@ impl Connection {
     pub fn open_from(source: IpAddr, address: SocketAddr) -> Connection {
         let socket = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
         bind(&socket, &SocketAddr::new(source, 0)).expect("an address of this machine");
+        connect(&socket, &address).expect("the broker listens");
+        Connection::over(socket.into())
+    }
+
+    /// Connects with a receive buffer of a fixed size (`SO_RCVBUF`).
+    pub fn open_with_receive_buffer(address: SocketAddr, bytes: usize) -> Connection {
+        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+        // The handshake announces the window, so the size is set before it.
+        sockopt::set_socket_recv_buffer_size(&socket, bytes).expect("a socket option");
         connect(&socket, &address).expect("the broker listens");
         Connection::over(socket.into())
     }

@@ -109,8 +109,9 @@ fn one_user_that_takes_all_connections() {
 #[test]
 fn consumers_that_read_nothing() {
     let _turn = take_turn_to_flood();
-    // Small buffers in the system, so that the broker has to hold a part of each reply.
-    let broker = BrokerOptions::default().set("socket.send.buffer.bytes", 65536).start();
+    // With small buffers in the kernel, the broker has to hold a part of each reply. Ten thousand larger ones would also exhaust
+    // the machine's memory for TCP (`net.ipv4.tcp_mem`), and the kernel would then reset the connections of other tests.
+    let broker = BrokerOptions::default().set("socket.send.buffer.bytes", 16384).start();
     let topic = floods::large_topic(&mut Connection::open(broker.address()));
     let healthy = HealthyClient::start(broker.address());
     healthy.assert_progress();
