@@ -2,13 +2,14 @@
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_protocol::generated::{ApiKey, ResponseHeader};
 use ottla_protocol::wire::{Message, Reader};
 use ottla_test_support::TimedOut;
-use rustix::net::{AddressFamily, SocketType, bind, connect, socket, sockopt};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with, sockopt};
 use rustls::ClientConnection;
 
 const REPLY_MAX: Duration = Duration::from_secs(30);
@@ -50,7 +51,7 @@ impl Connection {
 
     /// Connects from `source`, which can be any address of 127.0.0.0/8.
     pub fn open_from(source: IpAddr, address: SocketAddr) -> Connection {
-        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+        let socket = unconnected_socket();
         bind(&socket, &SocketAddr::new(source, 0)).expect("an address of this machine");
         connect(&socket, &address).expect("the broker listens");
         Connection::over(socket.into())
@@ -58,7 +59,7 @@ impl Connection {
 
     /// Connects with a receive buffer of a fixed size (`SO_RCVBUF`).
     pub fn open_with_receive_buffer(address: SocketAddr, bytes: usize) -> Connection {
-        let socket = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
+        let socket = unconnected_socket();
         // The handshake announces the window, so the size is set before it.
         sockopt::set_socket_recv_buffer_size(&socket, bytes).expect("a socket option");
         connect(&socket, &address).expect("the broker listens");
@@ -240,4 +241,9 @@ impl Connection {
 
 fn api_of<M: Message>() -> ApiKey {
     M::KEY.and_then(ApiKey::from_i16).expect("a request or response has an API")
+}
+
+/// Without `CLOEXEC`, the brokers that other tests start would inherit the socket, which would count against their limit of open files.
+fn unconnected_socket() -> OwnedFd {
+    socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).expect("a socket")
 }
