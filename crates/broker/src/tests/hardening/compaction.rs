@@ -140,14 +140,17 @@ async fn a_consumer_gets_the_last_value_of_every_key_also_after_a_restart() {
         assert_eq!(seen, expected.iter().copied().filter(|&offset| offset >= from).collect::<Vec<_>>());
     }
     assert_eq!(broker.bounds("t").await, (0, 11));
-    let text = ottla_broker_clients::metrics::exposition::text(&broker.shell.metrics);
+    // The cleaner updates its metrics after consumers can see the result.
     for name in [
         "ottla_cleaner_runs_total",
         "ottla_cleaner_cleaned_bytes_total",
         "ottla_cleaner_last_run_timestamp_seconds",
     ] {
-        let line = text.lines().find(|line| line.starts_with(name)).unwrap();
-        assert!(!line.ends_with(" 0"), "{line}");
+        until(&format!("{name} is above 0"), async || {
+            let text = ottla_broker_clients::metrics::exposition::text(&broker.shell.metrics);
+            !text.lines().find(|line| line.starts_with(name)).unwrap().ends_with(" 0")
+        })
+        .await;
     }
     let files = broker.files.clone();
     broker.stop().await;
