@@ -14,6 +14,8 @@ pub(crate) enum Entry {
     Plain(usize),
     /// One record with this key.
     Keyed(u8),
+    /// One record without a key.
+    Keyless,
     /// Two records of a producer with an epoch.
     Data(i64, i16),
     Commit(i64, i16),
@@ -41,11 +43,13 @@ impl MemoryLog {
         let (mut builder, key, value_bytes) = match entry {
             Entry::Plain(bytes) => (builder.clone(), [9; 4], bytes),
             Entry::Keyed(key) => (builder.clone(), [key; 4], 1),
+            Entry::Keyless => (builder.clone(), [0; 4], 1),
             Entry::Data(id, epoch) => (of(id, epoch), [9; 4], 1),
             Entry::Commit(id, epoch) => (of(id, epoch).control(), [0, 0, 0, 1], 6),
             Entry::Abort(id, epoch) => (of(id, epoch).control(), [0; 4], 6),
         };
-        builder.append(time_ms, Some(&key), Some(&vec![0; value_bytes]), &[]).unwrap();
+        let key = (!matches!(entry, Entry::Keyless)).then_some(&key[..]);
+        builder.append(time_ms, key, Some(&vec![0; value_bytes]), &[]).unwrap();
         if matches!(entry, Entry::Plain(_) | Entry::Data(..)) {
             builder.append(time_ms, None, Some(b"second"), &[]).unwrap();
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::logs::{Entry, MemoryLog};
+use super::logs::{Entry, MemoryLog, header};
 use super::memory::{Heard, Logs, MemorySink, MemorySource, Stored, options, position, run};
 use crate::cut::Planner;
 use crate::error::Error;
@@ -21,7 +21,7 @@ enum Event {
     Append(usize, Entry, i64, Option<usize>),
     /// Retention removes so many offsets.
     Trim(usize, i64),
-    /// The cleaner removes the first batch without a producer.
+    /// The cleaner removes the first batch without a producer that has no key, or whose key a later one replaces.
     Clean(usize),
 }
 
@@ -53,7 +53,10 @@ fn events_of(choices: &[(u8, usize, usize)]) -> Vec<Event> {
             continue;
         }
         match kind {
-            0 | 1 => events.push(Event::Append(partition, Entry::Plain(1), now_ms, None)),
+            0 | 1 => {
+                let entry = if id == 3 { Entry::Keyless } else { Entry::Plain(1) };
+                events.push(Event::Append(partition, entry, now_ms, None));
+            }
             2 => events.push(Event::Trim(partition, id as i64)),
             3 => events.push(Event::Clean(partition)),
             4..12 => {
@@ -104,8 +107,11 @@ fn apply(event: Event, logs: &mut Logs, transactions: &mut Transactions) {
         }
         Event::Clean(partition) => {
             let batches = &mut log_of(logs, partition).batches;
-            let plain = batches.iter().find(|(_, batch)| super::logs::header(batch).producer_id.0 < 0);
-            if let Some(offset) = plain.map(|(offset, _)| *offset) {
+            let plain = batches.values().map(|batch| header(batch)).filter(|it| it.producer_id.0 < 0);
+            let (keyless, mut keyed): (Vec<_>, Vec<_>) = plain.partition(|it| it.records_count == 1);
+            // All have the same key. Without the last one, the source would have deleted that key.
+            keyed.pop();
+            if let Some(offset) = keyless.iter().chain(&keyed).map(|it| it.base_offset.0).min() {
                 batches.remove(&offset);
             }
         }
