@@ -21,6 +21,8 @@ pub(super) struct Lacking {
     /// The records of open transactions that are lacking or would replace a lacking one, by producer.
     undecided: HashMap<i64, Vec<(u64, i64)>>,
     undecided_count: usize,
+    /// The highest log start that was seen.
+    start: i64,
 }
 
 impl Lacking {
@@ -34,6 +36,14 @@ impl Lacking {
         let undecided: BTreeSet<(u64, i64)> = self.undecided.values().flatten().copied().collect();
         let remains = |key, offset| undecided.range((key, offset + 1)..=(key, i64::MAX)).next().is_none();
         self.records.iter().filter_map(|&(key, offset)| remains(key, offset).then_some(offset)).min()
+    }
+
+    /// Forgets the records below a log start. Retention may also have deleted the records that replace them.
+    pub(super) fn forget_below(&mut self, start: i64) {
+        if start > self.start {
+            self.start = start;
+            self.records.retain(|&(_, offset)| offset >= start);
+        }
     }
 
     /// Takes the source's next batch, and the copy's at its offset. Returns whether the records that both have are the same.

@@ -40,6 +40,13 @@ impl Unmatched {
             && self.source_lacks.as_mut().is_none_or(|lacking| compare(lacking, copy, original))
     }
 
+    fn forget_below(&mut self, start: i64) {
+        self.copy_lacks.forget_below(start);
+        if let Some(source_lacks) = &mut self.source_lacks {
+            source_lacks.forget_below(start);
+        }
+    }
+
     fn is_settled(&self) -> bool {
         self.copy_lacks.is_settled() && self.source_lacks.as_ref().is_none_or(Lacking::is_settled)
     }
@@ -124,6 +131,7 @@ async fn first_deleted_key(
     let mut at = copy_end;
     while at < end && !source_lacks.is_settled() {
         let run = link.read(partition, at, end).await?;
+        source_lacks.forget_below(run.log_start);
         for batch in between(&run.batches, at, i64::MAX).0 {
             source_lacks.pass(&batch).map_err(|error| {
                 let offset = batch.header().base_offset.0;
@@ -171,6 +179,9 @@ async fn find_difference(
         (original, copy) = (from_source.unwrap_or(original), from_sink.unwrap_or(copy));
         let next = original.next.min(copy.next).min(until);
         let start = original.log_start.max(copy.log_start);
+        if let Some(unmatched) = unmatched.as_deref_mut() {
+            unmatched.forget_below(start);
+        }
         // At the end, a batch that reaches beyond it counts, too.
         let limit = if next == until { i64::MAX } else { next };
         let (originals, original_bytes) = between(&original.batches, start, limit);

@@ -300,6 +300,39 @@ async fn a_key_that_the_source_replaces_during_a_copy_does_not_count_as_deleted(
 }
 
 #[tokio::test(start_paused = true)]
+async fn retention_may_delete_a_replacing_record_before_it_is_compared() {
+    let entries = [Keyed(1), Keyed(2), Keyed(3), Keyed(4), Keyed(1), Keyed(5)];
+    // The record at offset 4 replaces the first one. It is in the copy, or is written later.
+    for (is_source_cleaned, copied_count) in [(true, 6), (false, 6), (true, 4)] {
+        for written_at in 1..30 {
+            for trimmed_after in 0..8 {
+                let logs = [log(&entries[..copied_count])];
+                let source = MemorySource { is_compacted: true, ..source(&[("a", &logs)]) };
+                let stored = followed(&source).await;
+                if !is_source_cleaned {
+                    stored.borrow_mut().logs.get_mut("a").unwrap()[0].batches.remove(&0);
+                }
+                let mut looks = 0;
+                *source.step.borrow_mut() = Some(Box::new(move |all| {
+                    looks += 1;
+                    let original = &mut all.get_mut("a").unwrap()[0];
+                    if looks == written_at {
+                        *original = log(&entries);
+                        original.batches.retain(|offset, _| !is_source_cleaned || *offset != 0);
+                    }
+                    if looks == written_at + trimmed_after {
+                        original.trim(5);
+                    }
+                }));
+                let result = copy(&source, &stored, Mode::Once).await;
+                let case = (is_source_cleaned, copied_count, written_at, trimmed_after);
+                assert!(result.is_ok(), "{case:?}: {result:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn all_topics_with_deleted_keys_are_named() {
     let logs = vec![log(&[Keyed(1), Keyed(2)]); 2];
     let source = MemorySource { is_compacted: true, ..source(&[("a", &logs), ("b", &logs), ("c", &logs)]) };
