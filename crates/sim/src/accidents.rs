@@ -31,7 +31,7 @@ pub(crate) fn run(original: &mut World, seed: u64, verbose: bool) {
         return original.finish(END_US);
     }
     let mut copy = copy_of(original, seed, verbose);
-    let on_disks = local_starts(&copy);
+    let (on_disks, copied_image) = (local_starts(&copy), copy.history.image.clone());
     // With deletion, the original would remove objects that the restored cluster still counts on.
     let keeps_all = original.config.cleanup == Cleanup::Keep;
     let is_restored = keeps_all && !copy.env.random.one_in(3);
@@ -46,7 +46,10 @@ pub(crate) fn run(original: &mut World, seed: u64, verbose: bool) {
         }
         copy.run_until(copy.env.now_us + TURN_US as u64);
     }
-    check_restraint(&mut copy, keeps_all.then_some(&on_disks));
+    // A leader that is elected uncleanly may have to continue at the end of the upload, whoever owns the bucket.
+    let restart_offset = |index| copy.history.restart_offset(&copied_image, index).unwrap_or_default();
+    let allowed = (0..).zip(on_disks).map(|(index, start)| start.max(restart_offset(index))).collect();
+    check_restraint(&mut copy, keeps_all.then_some(&allowed));
     if is_restored {
         claim(&mut copy, original)
     } else {
@@ -98,12 +101,12 @@ fn first_segment(broker: &Broker, index: i32) -> Option<Offset> {
     entries.flatten().filter_map(|entry| entry.name.strip_suffix(".log")?.parse().ok()).min().map(Offset)
 }
 
-fn check_restraint(copy: &mut World, on_disks: Option<&Vec<Offset>>) {
+fn check_restraint(copy: &mut World, allowed: Option<&Vec<Offset>>) {
     let now = local_starts(copy);
-    if on_disks.is_some_and(|before| before.iter().zip(&now).any(|(before, now)| before < now)) {
+    if allowed.is_some_and(|allowed| allowed.iter().zip(&now).any(|(allowed, now)| allowed < now)) {
         copy.history.violate(
             &copy.env,
-            format!("accident: the local starts have risen from {on_disks:?} to {now:?}"),
+            format!("accident: the local starts have risen beyond {allowed:?} to {now:?}"),
         );
     }
     for process in copy.brokers.values().filter_map(|broker| broker.process.as_ref()) {

@@ -29,6 +29,11 @@ fn a_restored_leader_yields_although_the_tiered_log_start_has_moved() {
 }
 
 #[test]
+fn an_unclean_leader_in_a_copy_of_the_disks_continues_at_the_end_of_the_upload() {
+    passed(66_995_784);
+}
+
+#[test]
 fn only_many_seeds_must_have_all_kinds_of_events() {
     let seen = [("kills", 1)].into();
     assert!(missing_events(1, &seen).is_empty());

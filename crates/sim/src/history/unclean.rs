@@ -93,6 +93,14 @@ impl History {
         self.unclean_elections.get(&tp).is_some_and(|unclean| epoch < unclean.epoch)
     }
 
+    /// The end of a partition's upload, if it has had an unclean election since `earlier`. A leader that lacks records up to there begins its
+    /// log anew at that offset.
+    pub(crate) fn restart_offset(&self, earlier: &MetadataImage, index: i32) -> Option<Offset> {
+        let id = earlier.topics().find(|topic| &*topic.name == crate::TOPIC)?.id;
+        let is_overruled = self.is_overruled((id, index), earlier.partition(id, index)?.leader_epoch);
+        self.tier((id, index))?.uploaded.filter(|_| is_overruled).map(|uploaded| uploaded.end)
+    }
+
     /// The oldest epoch in which the leader of `asked` may answer a write that is sent now. A write names no epoch, and until that broker
     /// learns of its election it may go on with an earlier leadership.
     pub(crate) fn oldest_answering(&self, tp: Tp, asked: LeaderEpoch) -> LeaderEpoch {
