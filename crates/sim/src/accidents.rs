@@ -5,6 +5,7 @@
 //!
 //! Invariants: until it has claimed the bucket, the copy changes nothing there, deletes no segment, and reports a problem. The original is not
 //! disturbed. After a claim the copy's log is whole again, and the files of the original remain.
+//! Only an unclean election in the copy may replace its segments, with a log that begins at the end of the upload.
 
 use std::path::Path;
 
@@ -31,7 +32,7 @@ pub(crate) fn run(original: &mut World, seed: u64, verbose: bool) {
         return original.finish(END_US);
     }
     let mut copy = copy_of(original, seed, verbose);
-    let (on_disks, copied_image) = (local_starts(&copy), copy.history.image.clone());
+    let (on_disks, copied_image) = (local_starts(&copy), copy.quorum.image().clone());
     // With deletion, the original would remove objects that the restored cluster still counts on.
     let keeps_all = original.config.cleanup == Cleanup::Keep;
     let is_restored = keeps_all && !copy.env.random.one_in(3);

@@ -172,7 +172,7 @@ pub(crate) struct History {
     outdated: Option<(Address, u64)>,
     /// The last damaged batch that was sent to each follower: the leader epoch and its offset.
     sent_damaged: SmallMap<(Address, Tp), (Option<LeaderEpoch>, Offset)>,
-    pub image: MetadataImage,
+    image: MetadataImage,
     /// The members that got a partition, by generation of the group and partition.
     assigned: BTreeMap<(i32, i32), String>,
     /// The member of the consumer group that owns each partition, and until when at most.

@@ -96,7 +96,7 @@ impl History {
     /// The end of a partition's upload, if it has had an unclean election since `earlier`. A leader that lacks records up to there begins its
     /// log anew at that offset.
     pub(crate) fn restart_offset(&self, earlier: &MetadataImage, index: i32) -> Option<Offset> {
-        let id = earlier.topics().find(|topic| &*topic.name == crate::TOPIC)?.id;
+        let id = earlier.topic_by_name(crate::TOPIC)?.id;
         let is_overruled = self.is_overruled((id, index), earlier.partition(id, index)?.leader_epoch);
         self.tier((id, index))?.uploaded.filter(|_| is_overruled).map(|uploaded| uploaded.end)
     }
