@@ -1,6 +1,8 @@
 //! Retries until a deadline, with growing pauses.
 
 use std::hash::{BuildHasher, RandomState};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use ottla_protocol::generated::ErrorCode;
@@ -69,6 +71,33 @@ impl FailureStreak {
     }
 }
 
+tokio::task_local! {
+    /// Shared by an attempt and by all calls that it makes.
+    static NESTED_ERRORS: NestedErrors;
+}
+
+/// The last errors of the calls that are retrying within an attempt. If the deadline ends the attempt before those calls give up, these
+/// errors say why. The references are weak, so that a call that has since succeeded is not blamed.
+#[derive(Clone, Debug, Default)]
+struct NestedErrors(Arc<Mutex<Vec<Weak<Error>>>>);
+
+impl NestedErrors {
+    /// Those of the enclosing attempt, or new ones outside of any attempt.
+    fn current() -> NestedErrors {
+        NESTED_ERRORS.try_with(NestedErrors::clone).unwrap_or_default()
+    }
+
+    fn add(&self, error: &Arc<Error>) {
+        let mut errors = self.0.lock().expect("no panic under this lock");
+        errors.retain(|error| error.strong_count() > 0);
+        errors.push(Arc::downgrade(error));
+    }
+
+    fn latest(&self) -> Option<Arc<Error>> {
+        self.0.lock().expect("no panic under this lock").iter().rev().find_map(Weak::upgrade)
+    }
+}
+
 /// The attempts of one call.
 #[derive(Debug)]
 pub(crate) struct Retries {
@@ -76,7 +105,7 @@ pub(crate) struct Retries {
     began: Instant,
     deadline: Instant,
     backoff: Backoff,
-    last: Option<Error>,
+    last: Option<Arc<Error>>,
     lost_answer: bool,
 }
 
@@ -110,15 +139,19 @@ impl Retries {
     /// Runs one attempt, until the deadline at most.
     ///
     /// # Errors
-    /// The error of the attempt; `TimedOut`.
+    /// The error of the attempt; `TimedOut`, with the error of the last attempt or of a call that `work` is still retrying.
     pub async fn attempt<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        timeout(self.left(), work).await.unwrap_or_else(|_elapsed| {
+        let nested = NestedErrors::current();
+        // Borrowed by the timeout, so that the nested calls still exist when it has elapsed.
+        let mut work = pin!(NESTED_ERRORS.scope(nested.clone(), work));
+        timeout(self.left(), &mut work).await.unwrap_or_else(|_elapsed| {
             let silence = || Error::Refused {
                 what: self.what.clone(),
                 code: ErrorCode::RequestTimedOut,
                 message: None,
             };
-            Err(self.late(self.last.clone().unwrap_or_else(silence)))
+            let last = self.last.clone().or_else(|| nested.latest());
+            Err(self.late(last.map_or_else(silence, Arc::unwrap_or_clone)))
         })
     }
 
@@ -127,7 +160,7 @@ impl Retries {
     pub fn as_own(&self, error: Error) -> Error {
         let Error::TimedOut { last, .. } = error else { return error };
         let is_silence = matches!(*last, Error::Refused { code: ErrorCode::RequestTimedOut, .. });
-        self.late(self.last.clone().filter(|_| is_silence).unwrap_or(*last))
+        self.late(self.last.as_deref().filter(|_| is_silence).cloned().unwrap_or(*last))
     }
 
     fn late(&self, last: Error) -> Error {
@@ -156,7 +189,7 @@ impl Retries {
             return Err(if matches!(error, Error::TimedOut { .. }) { error } else { self.late(error) });
         }
         tracing::debug!(what = self.what, %error, ?pause, "try again");
-        self.last = Some(error);
+        NestedErrors::current().add(self.last.insert(Arc::new(error)));
         sleep(pause).await;
         Ok(())
     }
@@ -184,5 +217,34 @@ mod tests {
         let error = retries.as_own(error).to_string();
         assert!(error.starts_with("looking up offsets did not succeed within 1.0s"), "{error}");
         assert!(error.contains("t-1") && error.contains("has no leader"), "{error}");
+    }
+
+    /// A call that fails `failures` times before it succeeds, and has much more time than its callers.
+    async fn failing_call(failures: u32) -> Result<(), Error> {
+        let mut retries = Retries::new("the nested call", Duration::from_secs(60));
+        for _ in 0..failures {
+            retries.pause(Error::partition("t", 1, ErrorCode::LeaderNotAvailable)).await?;
+        }
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_names_the_error_that_a_nested_call_is_retrying() {
+        let outer = Retries::new("listing", Duration::from_secs(1));
+        let middle = Retries::new("the step", Duration::from_secs(60));
+        let error = outer.attempt(middle.attempt(failing_call(1000))).await.unwrap_err().to_string();
+        assert!(error.starts_with("listing did not succeed within 1.0s"), "{error}");
+        assert!(error.contains("t-1") && error.contains("has no leader"), "{error}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_does_not_blame_a_nested_call_that_has_succeeded_or_a_concurrent_one() {
+        let retries = Retries::new("listing", Duration::from_secs(1));
+        let hanging = retries.attempt(async {
+            failing_call(2).await?;
+            std::future::pending::<Result<(), Error>>().await
+        });
+        let (hanging, _) = tokio::join!(hanging, retries.attempt(failing_call(1000)));
+        assert_eq!(hanging.unwrap_err().code(), Some(ErrorCode::RequestTimedOut));
     }
 }

@@ -174,7 +174,7 @@ impl Admin {
     pub async fn list_transactions(&self, states: &[&str]) -> Result<Vec<DescribedTransaction>, Error> {
         let mut retries = self.retries::<ListTransactionsRequest>();
         loop {
-            let once = async { self.describe_transactions(&self.list_ids_once(states).await?).await };
+            let once = async { self.describe_transactions(&self.list_ids(states).await?).await };
             match retries.attempt(once).await {
                 Ok(mut described) => {
                     // A state may have changed between the list and the description.
@@ -191,19 +191,10 @@ impl Admin {
     /// # Errors
     /// The same as for [`Admin::list_transactions`].
     pub async fn list_transactional_ids(&self, states: &[&str]) -> Result<Vec<ListedTransaction>, Error> {
-        let mut retries = self.retries::<ListTransactionsRequest>();
-        loop {
-            match retries.attempt(self.list_ids_once(states)).await {
-                Ok(listed) => return Ok(listed),
-                Err(error) => retries.pause(error).await?,
-            }
-        }
+        self.list_ids(states).await
     }
 
-    fn list_ids_once<'a>(
-        &'a self,
-        states: &'a [&'a str],
-    ) -> BoxFuture<'a, Result<Vec<ListedTransaction>, Error>> {
+    fn list_ids<'a>(&'a self, states: &'a [&'a str]) -> BoxFuture<'a, Result<Vec<ListedTransaction>, Error>> {
         Box::pin(async move {
             let state_filters = states.iter().map(|state| Str::from(*state)).collect();
             let request = ListTransactionsRequest { state_filters, ..ListTransactionsRequest::default() };

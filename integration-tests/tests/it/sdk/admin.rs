@@ -78,8 +78,13 @@ fn lists_of_groups_and_transactions_fail_while_all_brokers_are_fenced() {
         let options = Client::options(&broker.bootstrap()).call_max(Duration::from_secs(3));
         let admin = options.connect().await.expect("a broker").admin();
         until(async || admin.describe_cluster().await.is_ok_and(|cluster| cluster.brokers.is_empty())).await;
-        let (groups, transactions) = tokio::join!(admin.list_groups(), admin.list_transactional_ids(&[]));
-        for error in [groups.expect_err("no coordinator"), transactions.expect_err("no coordinator")] {
+        let (groups, ids, transactions) = tokio::join!(
+            admin.list_groups(),
+            admin.list_transactional_ids(&[]),
+            admin.list_transactions(&[])
+        );
+        for error in [groups.err(), ids.err(), transactions.err()] {
+            let error = error.expect("no coordinator");
             assert!(error.to_string().contains("no broker is online"), "{error}");
         }
     });
