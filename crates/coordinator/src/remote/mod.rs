@@ -26,8 +26,8 @@ use crate::handle::{Committed, Deadlines};
 use crate::leader_request::LeaderRequest;
 use crate::leadership::{Leadership, NodeAddress};
 use crate::limits::{
-    FORWARDED_BYTES_MAX, HEARTBEAT_ANSWER_MS_MAX, LEADER_LIVES, OWN_CONNECTIONS_MAX, REPEATABLE_MS_MAX,
-    REPLACED_ANSWER_MS_MAX, REQUEST_TIMEOUT_MS, RETRY_PAUSE_MS, SILENT_LAST,
+    FORWARDED_BYTES_MAX, HEARTBEAT_ANSWER_MS_MAX, HEARTBEAT_MS, LEADER_LIVES, OWN_CONNECTIONS_MAX,
+    REPEATABLE_MS_MAX, REPLACED_ANSWER_MS_MAX, REQUEST_TIMEOUT_MS, RETRY_PAUSE_MS, SILENT_LAST,
 };
 use crate::links::{Links, Traffic};
 use crate::raft::local_node::LocalNode;
@@ -193,7 +193,12 @@ impl QuorumClient {
         self.state().node_at(address)
     }
 
+    /// Notes the result of an attempt; `None` is a success. An attempt ends early when another coordinator is named as the leader, or at
+    /// the request's deadline. That says nothing about the link, unless an answer was due by then.
     fn note_link(&self, address: &str, traffic: Traffic, began: Instant, fault: Option<LinkFault>) {
+        if fault == Some(LinkFault::Timeout) && began.elapsed() < Duration::from_millis(HEARTBEAT_MS) {
+            return;
+        }
         let node_id = self.state().ids.get(address).copied().unwrap_or(-1);
         self.links.note(node_id, address, traffic, began, fault);
     }

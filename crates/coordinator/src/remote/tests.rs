@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use ottla_cluster::acl::Principal;
+use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::generated::remove_raft_voter::RemoveRaftVoterRequest;
+use ottla_transport::network::Connecting;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
@@ -85,6 +87,38 @@ async fn a_leader_is_not_given_up_for_one_before_it() {
     let until = Instant::now() + Duration::from_secs(10);
     let (why, ()) = tokio::join!(remote.given_up("new:1", until, false), news);
     assert_eq!(why, "no answer in time");
+}
+
+/// A network on which no connection is ever established.
+#[derive(Debug)]
+struct SilentNetwork;
+
+impl Network for SilentNetwork {
+    fn connect(&self, _address: String) -> Connecting<'_> {
+        Box::pin(std::future::pending())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abandoned_heartbeat_counts_against_its_link_only_if_the_answer_was_due() {
+    for (waited_ms, expected) in [(10, &[][..]), (2 * HEARTBEAT_MS, &["follower:1"])] {
+        let options = RemoteOptions::new(vec!["follower:1".to_owned()], "test".to_owned());
+        let remote = QuorumClient::new(RemoteOptions { network: Some(Arc::new(SilentNetwork)), ..options });
+        let request = BrokerHeartbeatRequest::default();
+        for _ in 0..4 {
+            let leader_is_named = async {
+                sleep(Duration::from_millis(waited_ms)).await;
+                remote.learn_leader(1, "leader:1".to_owned());
+            };
+            let deadline = Instant::now() + Duration::from_secs(10);
+            tokio::join!(remote.attempt(&request, None, deadline), leader_is_named);
+            remote.forget("leader:1");
+            sleep(Duration::from_secs(1)).await;
+        }
+        let broken: Vec<_> =
+            remote.links.broken_for(Traffic::Control).into_iter().map(|it| it.address).collect();
+        assert_eq!(broken, expected, "after {waited_ms} ms");
+    }
 }
 
 #[test]
