@@ -193,8 +193,8 @@ impl QuorumClient {
         self.state().node_at(address)
     }
 
-    /// Notes the result of an attempt; `None` is a success. An attempt ends early when another coordinator is named as the leader, or at
-    /// the request's deadline. That says nothing about the link, unless an answer was due by then.
+    /// Notes the result of an attempt; `None` is a success. A timeout is ignored if the coordinator had less than [`HEARTBEAT_MS`] to
+    /// respond: the attempt was abandoned because another coordinator was named as the leader, or the request's deadline had passed.
     fn note_link(&self, address: &str, traffic: Traffic, began: Instant, fault: Option<LinkFault>) {
         if fault == Some(LinkFault::Timeout) && began.elapsed() < Duration::from_millis(HEARTBEAT_MS) {
             return;

@@ -525,7 +525,7 @@ async fn a_leader_that_is_removed_may_be_switched_off_at_once() {
     }
     register(&cluster).await;
     cluster.create("a").await;
-    // Two nodes are enough for that, but the third one has to forward the requests.
+    // A majority commits the topic, so the node that forwards the removals may not have joined the quorum yet.
     cluster.agree(&["a"]).await;
     let leader = cluster.leader().await;
     let (other, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
