@@ -55,7 +55,7 @@ def kafka_python():
 
     features = admin.describe_features()
     ottla = features["ottla.version"]
-    assert ottla["supported"] == (1, 13) and ottla["finalized"] == (13, 13), features
+    assert ottla["supported"] == (1, 14) and ottla["finalized"] == (14, 14), features
 
     def update(feature, level, kind=UpdateFeatureType.UPGRADE, **options):
         try:
@@ -64,11 +64,11 @@ def kafka_python():
             return type(error).__name__
 
     for options in [{}, {"validate_only": True}]:
-        assert "OK" in str(update("ottla.version", 13, **options)), update("ottla.version", 13, **options)
-        for refused in [update("ottla.version", 14, **options), update("nonsense", 1, **options),
+        assert "OK" in str(update("ottla.version", 14, **options)), update("ottla.version", 14, **options)
+        for refused in [update("ottla.version", 15, **options), update("nonsense", 1, **options),
                         update("ottla.version", 0, UpdateFeatureType.UNSAFE_DOWNGRADE, **options)]:
             assert "OK" not in str(refused) and ("InvalidUpdateVersion" in str(refused) or "nvalid" in str(refused)), refused
-    assert admin.describe_features()["ottla.version"]["finalized"] == (13, 13)
+    assert admin.describe_features()["ottla.version"]["finalized"] == (14, 14)
 
     listed = admin.list_config_resources()
     assert TOPIC in listed["topic"] and listed["broker"] == ["1"], listed

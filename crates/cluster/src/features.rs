@@ -16,7 +16,7 @@ pub const OTTLA_FEATURE: &str = "ottla.version";
 /// The lowest level that this program can work with.
 pub const OTTLA_FEATURE_LEVEL_MIN: i16 = 1;
 /// The level that a new cluster begins with, and the highest that this program knows.
-pub const OTTLA_FEATURE_LEVEL: i16 = 13;
+pub const OTTLA_FEATURE_LEVEL: i16 = 14;
 /// From this level on the controller maintains eligible leader replicas (KIP-966). A controller that does not know them would leave them
 /// unchanged while it decides, and its successor would rely on replicas that lack records.
 pub const ELIGIBLE_LEADERS_LEVEL: i16 = 2;
@@ -84,6 +84,9 @@ pub const CLOCK_DELAYS_LEVEL: i16 = 13;
 /// From this level on a follower may fetch from one leader over several connections. A leader that does not know this keeps only two
 /// sessions of each follower.
 pub const FETCH_LANES_LEVEL: i16 = 13;
+/// From this level on the defaults apply on which nodes must agree, such as two in-sync replicas for a partition with three. A leader with
+/// the earlier default would commit alone, while the controller counts the replicas that have left its ISR as eligible.
+pub const SAFE_DEFAULTS_LEVEL: i16 = 14;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized, and brokers of earlier releases do
 /// not list it.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";

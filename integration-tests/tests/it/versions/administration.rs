@@ -70,7 +70,7 @@ pub(super) fn administration(fixture: &mut Fixture, topic: &Topic) {
         |_| {
             let update = FeatureUpdateKey {
                 feature: "ottla.version".into(),
-                max_version_level: 13,
+                max_version_level: 14,
                 ..Default::default()
             };
             UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }

@@ -149,13 +149,13 @@ async fn features_are_shown_and_finalized() {
     let shown: ApiVersionsResponse = broker.client.call(&versions_for("tests", "1"), 3).await.unwrap();
     let supported: Vec<_> =
         shown.supported_features.iter().map(|f| (f.name.as_str(), f.min_version, f.max_version)).collect();
-    assert_eq!(supported, [("ottla.version", 1, 13), ("metadata.version", 7, 33)]);
+    assert_eq!(supported, [("ottla.version", 1, 14), ("metadata.version", 7, 33)]);
     let finalized: Vec<_> =
         shown.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
     assert_eq!(
         finalized,
         [
-            ("ottla.version", 13),
+            ("ottla.version", 14),
             ("eligible.leader.replicas.version", 1),
             ("group.version", 1),
             ("kraft.version", 1),
@@ -167,7 +167,7 @@ async fn features_are_shown_and_finalized() {
     );
     assert!(shown.finalized_features_epoch >= 0);
     for version in 0..=2 {
-        for (level, expected) in [(13, NONE), (14, code(InvalidUpdateVersion))] {
+        for (level, expected) in [(14, NONE), (15, code(InvalidUpdateVersion))] {
             let update = FeatureUpdateKey {
                 feature: "ottla.version".into(),
                 max_version_level: level,
