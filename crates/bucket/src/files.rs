@@ -1,7 +1,7 @@
 //! What is done to the files of a directory. All of it blocks.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
@@ -9,15 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
+use ottla_resolver::private_files::{self, Sharing};
 
 use crate::place::{Entry, Flaw, oversized};
 
 /// Of a write whose directories others remove, as they do with empty ones, right after it has created them.
 const TRIES_MAX: usize = 100;
-
-/// Permissions of a new directory, before the umask. A file gets them without the execute bits.
-const PRIVATE: u32 = 0o700;
-const SHARED: u32 = 0o777;
 
 pub(crate) fn entries(path: &Path) -> io::Result<Vec<Entry>> {
     let mut files = Vec::new();
@@ -70,19 +67,19 @@ pub(crate) fn read_range(path: &Path, range: Range<u64>) -> io::Result<Bytes> {
 
 /// `prepare` makes sure of the directory, before each try.
 pub(crate) fn write(path: &Path, contents: &[u8], prepare: impl Fn() -> io::Result<()>) -> io::Result<()> {
-    write_as(path, contents, PRIVATE, &prepare, |from, to| fs::rename(from, to))
+    write_as(path, contents, Sharing::Never, &prepare, |from, to| fs::rename(from, to))
 }
 
-/// Writes a file whose permissions depend only on the umask.
+/// Writes a file that the group of a shared directory may use too.
 pub(crate) fn write_shared(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let prepare = || create_directory_as(parent(path), SHARED);
-    write_as(path, contents, SHARED, &prepare, |from, to| fs::rename(from, to))
+    let prepare = || create_directory_as(parent(path), Sharing::WithGroup);
+    write_as(path, contents, Sharing::WithGroup, &prepare, |from, to| fs::rename(from, to))
 }
 
 /// Like `write_shared`, but returns false instead of replacing a file.
 pub(crate) fn create_shared(path: &Path, contents: &[u8]) -> io::Result<bool> {
-    let prepare = || create_directory_as(parent(path), SHARED);
-    let created = write_as(path, contents, SHARED, &prepare, |from, to| {
+    let prepare = || create_directory_as(parent(path), Sharing::WithGroup);
+    let created = write_as(path, contents, Sharing::WithGroup, &prepare, |from, to| {
         fs::hard_link(from, to)
             .map_err(|error| io::Error::new(error.kind(), format!("creating a hard link failed: {error}")))?;
         fs::remove_file(from)
@@ -94,7 +91,7 @@ pub(crate) fn create_shared(path: &Path, contents: &[u8]) -> io::Result<bool> {
 fn write_as(
     path: &Path,
     contents: &[u8],
-    mode: u32,
+    sharing: Sharing,
     prepare: &dyn Fn() -> io::Result<()>,
     publish: fn(&Path, &Path) -> io::Result<()>,
 ) -> io::Result<()> {
@@ -103,7 +100,7 @@ fn write_as(
     let mut tries = 0;
     let mut file = loop {
         tries += 1;
-        match prepare().and_then(|()| create_file(&unfinished, mode)) {
+        match prepare().and_then(|()| create_file(&unfinished, sharing)) {
             Err(error) if error.kind() == ErrorKind::NotFound && tries < TRIES_MAX => {}
             created => break created?,
         }
@@ -120,7 +117,7 @@ fn write_as(
 
 pub(crate) fn mark(path: &Path) -> io::Result<bool> {
     create_directory(parent(path))?;
-    match create_file(path, PRIVATE) {
+    match create_file(path, Sharing::Never) {
         Ok(file) => file.sync_all().and_then(|()| sync_directory(parent(path))).map(|()| true),
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
         Err(error) => Err(error),
@@ -156,30 +153,23 @@ fn size(path: &Path) -> io::Result<Result<u64, Flaw>> {
     Ok(if metadata.is_file() { Ok(metadata.len()) } else { Err("is not a file".to_owned()) })
 }
 
-#[cfg_attr(not(unix), allow(unused_variables))]
-fn create_file(path: &Path, mode: u32) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode & 0o666);
-    options.write(true).create_new(true).open(path)
+fn create_file(path: &Path, sharing: Sharing) -> io::Result<File> {
+    private_files::open(File::options().write(true).create_new(true), path, sharing)
 }
 
 /// With its parents, durably.
 pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
-    create_directory_as(path, PRIVATE)
+    create_directory_as(path, Sharing::Never)
 }
 
-fn create_directory_as(path: &Path, mode: u32) -> io::Result<()> {
+fn create_directory_as(path: &Path, sharing: Sharing) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     if parent(path) != path {
-        create_directory_as(parent(path), mode)?;
+        create_directory_as(parent(path), sharing)?;
     }
-    let mut builder = DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, mode);
-    builder.recursive(false).create(path).or_else(|error| allow(error, &[ErrorKind::AlreadyExists]))?;
+    private_files::create_dir(path, sharing).or_else(|error| allow(error, &[ErrorKind::AlreadyExists]))?;
     sync_directory(parent(path))
 }
 

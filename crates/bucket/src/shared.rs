@@ -1,5 +1,5 @@
 //! Files that other programs read too, such as those of a table. Paths and keys are used exactly as they are
-//! written, and the permissions of new files depend only on the umask.
+//! written, and new files in a directory that is shared through a group are accessible to that group.
 
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -169,13 +169,18 @@ mod tests {
 
     #[cfg(unix)]
     #[tokio::test]
-    async fn permissions_follow_the_umask() {
-        let root = tempfile::tempdir().unwrap();
-        SharedPlace::local().write(&format!("{}/a/f", root.path().display()), Bytes::new()).await.unwrap();
-        std::fs::create_dir(root.path().join("b")).unwrap();
-        std::fs::write(root.path().join("b/f"), "").unwrap();
-        let permissions = |name| root.path().join(name).metadata().unwrap().permissions();
-        assert_eq!(["a", "a/f"].map(permissions), ["b", "b/f"].map(permissions));
+    async fn only_the_group_of_a_shared_directory_can_read_new_files() {
+        use std::os::unix::fs::PermissionsExt as _;
+        for (existing, expected) in [(0o755, [0o700, 0o600]), (0o2750, [0o750, 0o640])] {
+            let root = tempfile::tempdir().unwrap();
+            std::fs::set_permissions(&root, std::fs::Permissions::from_mode(existing)).unwrap();
+            SharedPlace::local()
+                .write(&format!("{}/a/f", root.path().display()), Bytes::new())
+                .await
+                .unwrap();
+            let mode = |name| root.path().join(name).metadata().unwrap().permissions().mode() & 0o777;
+            assert_eq!(["a", "a/f"].map(mode), expected);
+        }
     }
 
     #[cfg(unix)]

@@ -10,6 +10,7 @@ use clap::{Subcommand, ValueEnum};
 use ottla_client_sdk::Client;
 use ottla_protocol::settings::typed;
 use ottla_protocol::text::{escaped, is_unprintable};
+use ottla_resolver::private_files::{self, Sharing};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -18,7 +19,6 @@ use toml::Spanned;
 use crate::failure::NotFound;
 use crate::options::GlobalArgs;
 use crate::output::{OutputWriter, remark};
-use crate::platform;
 use crate::registry::parse_url;
 use crate::settings::{self, Environment};
 
@@ -215,7 +215,8 @@ fn edit(path: &Path, change: &dyn Fn(&str) -> Result<String>) -> Result<()> {
             target
         }
         Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {
-            path.parent().map_or(Ok(()), fs::create_dir_all).with_context(unwritable)?;
+            let create = |parent| private_files::create_dir_all(parent, Sharing::Never);
+            path.parent().map_or(Ok(()), create).with_context(unwritable)?;
             path.to_owned()
         }
         Err(error) => return Err(error).with_context(unwritable),
@@ -224,12 +225,16 @@ fn edit(path: &Path, change: &dyn Fn(&str) -> Result<String>) -> Result<()> {
     let mut lock = target.clone().into_os_string();
     lock.push(".lock");
     let lock = PathBuf::from(lock);
-    let mut file = match platform::create_new(&lock) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            bail!("another command is changing the profiles: try again, or else delete {}", lock.display())
-        }
-        file => file.with_context(unwritable)?,
-    };
+    let mut file =
+        match private_files::open(fs::File::options().write(true).create_new(true), &lock, Sharing::Never) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+                bail!(
+                    "another command is changing the profiles: try again, or else delete {}",
+                    lock.display()
+                )
+            }
+            file => file.with_context(unwritable)?,
+        };
     let replace = || {
         let text = if target.try_exists()? { settings::read_text(path)? } else { String::new() };
         settings::check(path, &text)?;

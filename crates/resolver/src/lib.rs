@@ -1,7 +1,8 @@
-//! The calls into the C library that have no safe wrapper. This is the only crate with unsafe code.
+//! Calls to the operating system that the standard library lacks. This is the only crate with unsafe code.
 
 mod allocator;
 mod nss;
+pub mod private_files;
 #[cfg(target_os = "linux")]
 mod range_sync;
 

@@ -39,7 +39,7 @@ pub enum Open {
     ReadWrite,
     /// For reading and writing; an absent file is made empty.
     Create,
-    /// Like `Create`, but a new file can be read only by the owner of the process.
+    /// Like `Create`, but a group that may only read the directory cannot read a new file.
     CreatePrivate,
     /// Like `Create`, but only for writes, which bypass the page cache where the file system allows that. Their positions, lengths and
     /// addresses should be multiples of [`DIRECT_BLOCK_BYTES`]. They still need a sync.

@@ -1,7 +1,9 @@
 //! One node: its ports, directory and settings, which outlast its stops, and the broker while it runs.
 
+use std::fs::Permissions;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use ottla_broker::Embedded;
@@ -104,7 +106,10 @@ impl Node {
         if let Some((key, _)) = wanted.iter().find(|(key, _)| RESERVED.contains(&key.trim())) {
             return Err(Error(format!("{key} is chosen by ottla-test: leave it out")));
         }
-        let directory = TempDir::with_prefix("ottla-test-")
+        let directory = tempfile::Builder::new()
+            .prefix("ottla-test-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()
             .map_err(|error| Error(format!("creating a temporary directory: {error}")))?;
         // `log.dirs` is a list.
         if directory.path().to_str().is_none_or(|path| path.contains(',')) {

@@ -55,7 +55,7 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-bucket",
-        imports: &["ottla-protocol", "ottla-tier", "ottla-transport"],
+        imports: &["ottla-protocol", "ottla-resolver", "ottla-tier", "ottla-transport"],
         never: &[],
         words: &[],
     },

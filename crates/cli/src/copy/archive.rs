@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_admin::record_json::JsonRecord;
 use ottla_copy::{Archive, Note, SavedRecord};
+use ottla_resolver::private_files::{self, Sharing};
 
 /// With the id and the endings, a name stays below the 255 bytes that file systems allow.
 const TOPIC_BYTES_MAX: usize = 200;
@@ -26,7 +27,7 @@ impl Directory {
     pub fn open(path: &Path) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
         let missing_count = path.ancestors().take_while(|it| !it.exists()).count();
-        fs::create_dir_all(&path)?;
+        private_files::create_dir_all(&path, Sharing::Never)?;
         path.ancestors().skip(1).take(missing_count).try_for_each(sync_directory)?;
         let directory = Self { path, partial: None };
         let probe = directory.partial_path(&std::process::id().to_string());
@@ -117,10 +118,7 @@ pub fn note_of_earlier_runs(directory: &Path) -> Option<Note> {
 
 /// Only the owner may read it, since the topic's ACLs do not apply here.
 fn create(path: &Path) -> io::Result<File> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.write(true).create(true).truncate(true).open(path)
+    private_files::open(File::options().write(true).create(true).truncate(true), path, Sharing::Never)
 }
 
 /// Windows cannot open a directory, and has a journal for names.

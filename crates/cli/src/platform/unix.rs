@@ -49,11 +49,6 @@ pub fn enlarge_stdout_pipe() {
     }
 }
 
-/// Creates a file that does not exist yet, and that only its owner can read.
-pub fn create_new(path: &Path) -> io::Result<File> {
-    File::options().write(true).create_new(true).mode(OWNER_ALONE).open(path)
-}
-
 /// Creates a file that only its owner can read, even if it already exists.
 pub fn create_private(path: &Path) -> Result<File> {
     let create = || {

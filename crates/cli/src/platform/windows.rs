@@ -30,11 +30,6 @@ pub fn is_stdout_closed() -> bool {
 /// A pipe keeps the size that it was created with: a blocked write waits for its reader, or for a second Ctrl-C.
 pub fn enlarge_stdout_pipe() {}
 
-/// Creates a file that does not exist yet. It inherits who may read it from its directory.
-pub fn create_new(path: &Path) -> io::Result<File> {
-    File::create_new(path)
-}
-
 /// Refuses: a new file inherits who may read it from its directory, and the standard library cannot set another list.
 pub fn create_private(_path: &Path) -> Result<File> {
     bail!(

@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use ottla_resolver::private_files::{self, Sharing};
 use rustix::fs::{FlockOperation, flock, fstatfs, syncfs};
 
 /// The first Linux whose `syncfs` reports failed writes.
@@ -26,7 +27,9 @@ pub(super) struct FileLock {
 
 impl FileLock {
     pub(super) fn take(path: &Path) -> io::Result<Arc<Self>> {
-        let file = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let mut options = fs::OpenOptions::new();
+        let file =
+            private_files::open(options.read(true).write(true).create(true), path, Sharing::WithGroup)?;
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
         let lock = Arc::new(Self { file, failure: Mutex::default() });
         let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 
+use ottla_resolver::private_files::{self, Sharing};
 use ottla_resolver::{RangeSync, sync_file_range};
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags};
@@ -19,9 +20,6 @@ use rustix::io::{Errno, ReadWriteFlags};
 use super::locks::FileLock;
 use super::{Entry, File, Files, Open};
 use crate::pacing::Pacer;
-
-/// Mode of a private file.
-const OWNER_ALONE: u32 = 0o600;
 
 /// The operating system's files.
 #[derive(Clone, Copy, Debug, Default)]
@@ -161,22 +159,17 @@ impl File for RealFile {
 impl Files for RealFiles {
     fn open(&self, path: &Path, open: Open) -> io::Result<Arc<dyn File>> {
         let mut options = fs::OpenOptions::new();
-        options.read(true);
-        match open {
-            Open::Read => {}
-            Open::ReadWrite => {
-                options.write(true);
-            }
+        options.read(true).write(open != Open::Read);
+        let open_with = |options: &mut fs::OpenOptions| match open {
+            Open::Read | Open::ReadWrite => options.open(path),
             Open::Create | Open::Direct => {
-                options.write(true).create(true).truncate(false);
+                private_files::open(options.create(true), path, Sharing::WithGroup)
             }
-            Open::CreatePrivate => {
-                options.write(true).create(true).truncate(false).mode(OWNER_ALONE);
-            }
-        }
+            Open::CreatePrivate => private_files::open(options.create(true), path, Sharing::WithWriters),
+        };
         // Otherwise the first read after each write updates the inode, which costs as much as the read. Only owners may ask for this.
-        let file = match options.clone().custom_flags(OFlags::NOATIME.bits().cast_signed()).open(path) {
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => options.open(path)?,
+        let file = match open_with(options.clone().custom_flags(OFlags::NOATIME.bits().cast_signed())) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => open_with(&mut options)?,
             opened => opened?,
         };
         let file = RealFile { file, nowait: AtomicBool::new(true), pacer: OnceLock::new() };
@@ -213,7 +206,7 @@ impl Files for RealFiles {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)
+        private_files::create_dir_all(dir, Sharing::WithGroup)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -374,13 +367,31 @@ mod tests {
     }
 
     #[test]
-    fn a_private_file_is_for_its_owner_alone() {
+    fn new_entries_are_private_unless_their_directory_is_shared_through_a_group() {
         use std::os::unix::fs::PermissionsExt as _;
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("f");
-        crate::checkpoint::write_private(&RealFiles, &path, b"hush").unwrap();
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(fs::read(&path).unwrap(), b"hush");
+        // The mode of an existing directory, and those of a new directory, a file and a key below it.
+        for (existing, directory, file, key) in [
+            (0o755, 0o700, 0o600, 0o600),
+            (0o777, 0o700, 0o600, 0o600),
+            (0o1777, 0o700, 0o600, 0o600),
+            (0o775, 0o770, 0o660, 0o660),
+            (0o2777, 0o2770, 0o660, 0o660),
+            (0o2750, 0o2750, 0o640, 0o600),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            fs::set_permissions(&root, fs::Permissions::from_mode(existing)).unwrap();
+            let path = |name: &str| root.path().join(name);
+            RealFiles.create_dir_all(&path("a/b")).unwrap();
+            RealFiles.open(&path("a/b/file"), Open::Create).unwrap();
+            FileLock::take(&path("lock")).unwrap();
+            crate::checkpoint::write_private(&RealFiles, &path("a/key"), b"secret").unwrap();
+            let mode = |name| fs::metadata(path(name)).unwrap().mode() & 0o7777;
+            assert_eq!(
+                ["", "a", "a/b", "a/b/file", "lock", "a/key"].map(mode),
+                [existing, directory, directory, file, file, key],
+                "in a directory with the mode {existing:o}"
+            );
+        }
     }
 
     #[test]
