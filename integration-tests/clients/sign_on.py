@@ -19,6 +19,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
+from urllib.parse import urljoin
 
 from confluent_kafka import Producer
 from playwright.sync_api import Browser, Cookie, Error, Page, Request, expect, sync_playwright
@@ -153,7 +154,7 @@ def a_restart_leads_back_to_the_same_page(visitor: Visitor) -> None:
     address = f"{CONSOLE}records?topic=news&filter=refreshes"
     page.goto(address)
     # For a few seconds after a sign-on, the console takes a lost session for a redirect loop.
-    visitor.wait_until("the end of the loop detection", lambda: not visitor.cookies("ottla-signed-in-"))
+    visitor.wait_until("the end of the loop detection", lambda: not visitor.cookies("__Host-ottla-signed-in-"))
     print("restart the broker", flush=True)
     input()
     expect(tail.locator("[data-tail-status]")).to_contain_text("Reload the page")
@@ -171,7 +172,7 @@ def a_restart_leads_back_to_the_same_page(visitor: Visitor) -> None:
 
 def logging_out_ends_the_session(visitor: Visitor) -> None:
     page, tail = visitor.tabs
-    [session] = visitor.cookies("ottla-console-")
+    [session] = visitor.cookies("__Host-ottla-console-")
     page.get_by_role("button", name="Log out").click()
     expect(page.get_by_role("link", name=SIGN_IN)).to_be_visible()
     expect(tail.locator("[data-tail-status]")).to_contain_text("Reload the page")
@@ -183,7 +184,7 @@ def logging_out_ends_the_session(visitor: Visitor) -> None:
     assert visitor.context.browser
     other = visitor.context.browser.new_context()
     other.set_default_timeout(WAIT_S * 1000)
-    other.add_cookies([{"name": session["name"], "value": session["value"], "url": CONSOLE}])
+    other.add_cookies([{"name": session["name"], "value": session["value"], "url": urljoin(CONSOLE, "/")}])
     copy = other.new_page()
     copy.goto(f"{CONSOLE}topics")
     expect(copy.get_by_label("User")).to_be_visible()

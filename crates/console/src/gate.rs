@@ -1,8 +1,8 @@
 //! The one way of every request: where it comes from, whose it is, whether it may change something, its limits; then the page, and the
 //! layout around it; last, users' text is made legible. Pages do none of this.
 //!
-//! A proxy may have changed the console's path without saying so. So links, redirects and cookies do not name it, except those of
-//! sign-on, which has the URL from its settings.
+//! A proxy may have changed the console's path without saying so. So links and redirects do not name it, except those of sign-on,
+//! which has the URL from its settings.
 
 mod sign_on;
 mod visitors;
@@ -24,11 +24,14 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower_service::Service as _;
 
+use crate::cookies::Cookies;
 use crate::guard::{self, Policy, Rejection, Route};
 use crate::layout::{self, Frame};
 use crate::oidc::Provider;
 use crate::page::{Failure, Page};
-use crate::sessions::{AUTHENTICATION_AGE_MAX, Connected, Origin, Session, Sessions, is_same_secret, lock};
+use crate::sessions::{
+    AUTHENTICATION_AGE_MAX, Connected, Origin, Session, Sessions, digest, is_same_secret, lock,
+};
 use crate::visit::{Fields, Visit};
 use crate::{Admission, Console, legible, refusal};
 
@@ -48,6 +51,8 @@ const LOGINS_MAX: usize = 2;
 
 pub(crate) struct Gate {
     console: Console,
+    /// See [`Cookies::console_id`].
+    console_id: String,
     pages: Router,
     sessions: Sessions,
     provider: Option<Arc<Provider>>,
@@ -73,8 +78,19 @@ impl Gate {
             Admission::Login { tokens: Some(listener), .. } => listener.sign_on.clone(),
             _ => None,
         };
+        // Any broker can finish a sign-on, so all of them need the same id. Other sessions are known to one broker only.
+        let identity = sign_on.as_ref().map(|settings| &settings.url).or(console.name.as_ref());
+        let console_id = digest(identity.map_or("", String::as_str))[..8].to_owned();
         let provider = sign_on.map(|settings| Arc::new(Provider::new(settings)));
-        Gate { sessions: Sessions::new(&console.admission), console, pages, provider, working, logins }
+        Gate {
+            sessions: Sessions::new(&console.admission),
+            console,
+            console_id,
+            pages,
+            provider,
+            working,
+            logins,
+        }
     }
 }
 
@@ -89,6 +105,7 @@ struct Progress {
 /// A request that has passed the checks of its origin.
 struct Arrival<'a> {
     headers: &'a HeaderMap,
+    cookies: Cookies<'a>,
     peer: IpAddr,
     route: Route,
     /// The way from this page to the console's root.
@@ -187,7 +204,13 @@ impl Gate {
             return Ok(asset);
         }
         let query = Fields::parse(head.uri.query().unwrap_or_default().as_bytes());
-        let arrival = Arrival { headers: &head.headers, peer, route, base, path, query, changes };
+        let headers = &head.headers;
+        // The URL of sign-on tells the browser's scheme, even if a proxy does not.
+        let is_at_https_url =
+            |it: &Arc<Provider>| it.settings.url.starts_with("https:") && it.settings.is_host_of(headers);
+        let is_secure = route.is_https || self.provider.as_ref().is_some_and(is_at_https_url);
+        let cookies = Cookies { headers, is_secure, port: route.port, console_id: &self.console_id };
+        let arrival = Arrival { headers, cookies, peer, route, base, path, query, changes };
         let session = match self.identify(&arrival, &mut body, progress).await? {
             ControlFlow::Continue(session) => session,
             ControlFlow::Break(response) => return Ok(response),
@@ -220,21 +243,15 @@ impl Gate {
 
         // Every change authenticates again: otherwise a deleted user would have time to recreate the account.
         let age_max = if changes { Duration::ZERO } else { AUTHENTICATION_AGE_MAX };
-        let remote = self.console.registry.as_ref();
-        let Connected { client, decoder, .. } = match session.connect(remote, age_max).await {
-            Err(Error::Login { .. } | Error::Token { .. })
-                if matches!(admission, Admission::Login { .. }) =>
-            {
-                return self.expel(&session, &arrival, progress);
-            }
-            connected => connected?,
+        let Some(Connected { client, decoder, .. }) = self.connect(&session, age_max).await? else {
+            return self.expel(&session, &arrival, progress);
         };
-        let registry = Registry::new(&client, remote);
+        let registry = Registry::new(&client, self.console.registry.as_ref());
         let visit = Visit {
             client,
             registry,
             decoder,
-            query: arrival.query,
+            query: arrival.query.clone(),
             form,
             read_only: *read_only,
             is_private: route.is_private,
@@ -245,11 +262,27 @@ impl Gate {
         };
         let mut response = self.page(head.method.clone(), visit.clone()).await?;
         let Some(failure) = response.extensions_mut().remove::<Failure>() else { return Ok(response) };
+        // Brokers close the connections of a deleted user, and refuse the client's next login.
+        if !changes
+            && failure.status() == StatusCode::UNAUTHORIZED
+            && self.connect(&visit.session, Duration::ZERO).await?.is_none()
+        {
+            return self.expel(&visit.session, &arrival, progress);
+        }
         let failure = failure.with_reason(&visit).await;
         if changes && let Some(form) = self.form_again(visit, &failure).await {
             return Ok(form);
         }
         Err(failure)
+    }
+
+    /// Returns `None` if the cluster no longer accepts the visitor's credentials.
+    async fn connect(&self, session: &Session, age_max: Duration) -> Result<Option<Connected>, Error> {
+        let has_logins = matches!(self.console.admission, Admission::Login { .. });
+        match session.connect(self.console.registry.as_ref(), age_max).await {
+            Err(Error::Login { .. } | Error::Token { .. }) if has_logins => Ok(None),
+            connected => connected.map(Some),
+        }
     }
 
     async fn page(&self, method: Method, visit: Visit) -> Result<Response, Failure> {

@@ -51,7 +51,7 @@ pub struct Policy<'a> {
 pub struct Route {
     /// The port in `Host`, or 0.
     pub port: u16,
-    /// Over TLS, or through a proxy that ends TLS and is on this machine or trusted.
+    /// Whether the browser uses HTTPS, to this server or to a proxy. The proxy that says so may not be trusted.
     pub is_https: bool,
     /// Whether nobody on the network can have read it.
     pub is_private: bool,
@@ -106,10 +106,7 @@ pub fn check(
     let scheme = first("x-forwarded-proto").or_else(standard).unwrap_or_default();
     let scheme = scheme.trim_matches([' ', '"']);
     // A proxy may use TLS to the console, although the browser does not use it to the proxy.
-    let is_https = match scheme.eq_ignore_ascii_case("https") {
-        true => is_near || is_trusted || policy.is_encrypted,
-        false => policy.is_encrypted && scheme.is_empty(),
-    };
+    let is_https = scheme.eq_ignore_ascii_case("https") || policy.is_encrypted && scheme.is_empty();
     let is_proxied =
         ["forwarded", "x-forwarded-for", "x-forwarded-proto"].iter().any(|name| headers.contains_key(*name));
     // A proxy that was set up for the metrics of a broker on loopback must not open its records to the network.
@@ -119,7 +116,8 @@ pub fn check(
         ));
     }
     let names_loopback = is_localhost || ip.is_some_and(|ip| ip.to_canonical().is_loopback());
-    let is_private = is_https || names_loopback && (is_trusted || is_near && !is_proxied);
+    let is_private = is_https && (is_near || is_trusted || policy.is_encrypted)
+        || names_loopback && (is_trusted || is_near && !is_proxied);
     Ok(Route { port: host.port_u16().unwrap_or(0), is_https, is_private })
 }
 

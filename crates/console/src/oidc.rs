@@ -14,11 +14,11 @@ mod provider;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use axum::http::StatusCode;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, StatusCode};
 use ottla_transport::oauth::unverified_claims;
 use ottla_transport::tls::{Secret, Store};
 
-use crate::cookies::Scope;
 use crate::page::Failure;
 use crate::tokens::TokenLogin;
 use crate::visit::Fields;
@@ -58,19 +58,12 @@ impl SignOn {
         with_query(&format!("{}auth/login", self.url), &[("next", next.to_owned())])
     }
 
-    /// The host of the console's URL, with its port if it has one.
-    pub(crate) fn authority(&self) -> &str {
-        self.url.split('/').nth(2).unwrap_or_default()
-    }
-
-    /// The path has no trailing slash, so that it equals the default path of a cookie from the login form.
-    pub(crate) fn cookie_scope(&self) -> Scope<'_> {
-        let path =
-            self.url.match_indices('/').nth(2).map_or("", |(at, _)| self.url[at..].trim_end_matches('/'));
-        Scope {
-            path: Some(if path.is_empty() { "/" } else { path }),
-            is_secure: self.url.starts_with("https:"),
-        }
+    /// Whether a request names the host of the console's URL, with any port.
+    pub(crate) fn is_host_of(&self, request: &HeaderMap) -> bool {
+        let host =
+            |authority: &str| authority.parse::<Authority>().ok().map(|it| it.host().to_ascii_lowercase());
+        request.get("host").and_then(|value| host(value.to_str().ok()?))
+            == self.url.split('/').nth(2).and_then(host)
     }
 
     /// RFC 8707 requires a resource to be a URI, and providers that implement it refuse other values.

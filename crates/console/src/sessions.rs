@@ -23,7 +23,7 @@ const SESSIONS_MAX: usize = 1000;
 const ANONYMOUS_SESSIONS_MAX: usize = 64;
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
 /// How long a client with credentials is given to new requests. Brokers check credentials only when a
-/// connection is opened, so it takes a new client to notice a deleted user or a changed password.
+/// connection is opened, so it takes a new client to notice a changed password.
 pub(crate) const AUTHENTICATION_AGE_MAX: Duration = Duration::from_secs(30);
 /// How long an expired session may keep its connections and its password.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);

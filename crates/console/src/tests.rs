@@ -92,6 +92,8 @@ impl Browser {
         };
         let pages =
             Router::new().route("/", get(show)).route("/change", post(change)).route("/hang", get(hang));
+        let refused = async || crate::login::session_ended();
+        let pages = pages.route("/login-refused", get(refused));
         let pages =
             pages.merge(pages::routes()).merge(crate::schemas::routes()).merge(crate::clients::routes());
         let name = Some("<b>shop".to_owned());
@@ -160,11 +162,28 @@ async fn the_token_is_exchanged_for_a_cookie_that_logging_out_ends() {
     let answer = browser.get("/?token=secret").await;
     assert_eq!(answer.headers["location"], "./");
     let cookie = answer.headers["set-cookie"].to_str().unwrap();
-    assert!(cookie.starts_with("ottla-console-9095=") && !cookie.contains("secret"), "{cookie}");
-    assert!(cookie.ends_with("; HttpOnly; SameSite=Lax") && !cookie.contains("Path"), "{cookie}");
+    assert!(cookie.starts_with("ottla-console-9095-") && !cookie.contains("secret"), "{cookie}");
+    assert!(cookie.ends_with("; Path=/; HttpOnly; SameSite=Lax"), "{cookie}");
     let (form, mut copy) = (browser.form().await, browser.clone());
     assert_eq!(browser.send("POST", "/logout", &[], &form).await.status, 303);
     assert_eq!(copy.get("/").await.status, 401);
+}
+
+#[tokio::test]
+async fn under_https_only_cookies_with_the_host_prefix_are_read() {
+    let mut browser = Browser::of(token(), false).await;
+    let https = [("host", "kafka.example"), ("x-forwarded-proto", "https")];
+    let answer = browser.send("GET", "/?token=secret", &https, "").await;
+    let cookie = answer.headers["set-cookie"].to_str().unwrap();
+    assert!(cookie.ends_with("; Path=/; HttpOnly; SameSite=Lax; Secure"), "{cookie}");
+    let unprefixed = browser.cookie.strip_prefix("__Host-").unwrap().to_owned();
+    // Another host of the domain can set all of these except the first.
+    for (prefix, status) in [("__Host-", 200), ("", 401), ("__host-", 401), ("\u{2000}__Host-", 401)] {
+        browser.cookie = format!("{prefix}{unprefixed}");
+        assert_eq!(browser.send("GET", "/", &https, "").await.status, status, "{prefix}");
+    }
+    browser.cookie = format!("__Host-{unprefixed}; __Host-{unprefixed}");
+    assert_eq!(browser.send("GET", "/", &https, "").await.status, 401);
 }
 
 #[tokio::test]

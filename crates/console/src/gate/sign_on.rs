@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use axum::http::uri::Authority;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::html;
 use ottla_client_sdk::{OAuthLogin, SaslMechanism};
@@ -45,9 +44,9 @@ impl Gate {
         let mut next = request.query.text("next").to_owned();
         let target = match request.path {
             "/auth/login" => begin(provider, request, progress).await,
-            "/auth/callback" => match Attempt::find(request.headers, request.query.text("state")) {
+            "/auth/callback" => match Attempt::find(request.cookies, request.query.text("state")) {
                 Some(attempt) => {
-                    progress.cookies.push(attempt.delete(&provider.settings));
+                    progress.cookies.push(attempt.delete(request.cookies));
                     next.clone_from(&attempt.next);
                     self.finish(provider, listener, &attempt, request, progress)
                         .await
@@ -85,7 +84,7 @@ impl Gate {
     }
 
     fn sessions_of<'a>(&'a self, request: &'a Arrival<'_>) -> impl Iterator<Item = Arc<Session>> + 'a {
-        Kind::Session.values(request.headers, request.route).filter_map(|id| self.sessions.find(id, false))
+        request.cookies.values(Kind::Session).filter_map(|id| self.sessions.find(id, false))
     }
 
     /// Returns the URL of the page that the visitor had asked for.
@@ -112,10 +111,9 @@ impl Gate {
         listener.connect(&self.console, &session, &token).await?;
 
         self.sessions_of(request).for_each(|earlier| self.sessions.remove(&earlier));
-        let scope = settings.cookie_scope();
-        progress.cookies.push(scope.set(&Kind::Session.name(request.route), &session.id));
-        progress.cookies.push(scope.set_for(
-            &Kind::JustSignedIn.name(request.route),
+        progress.cookies.push(request.cookies.set(&request.cookies.name(Kind::Session), &session.id));
+        progress.cookies.push(request.cookies.set_for(
+            &request.cookies.name(Kind::JustSignedIn),
             "1",
             JUST_SIGNED_IN_SECONDS,
         ));
@@ -142,9 +140,8 @@ impl Gate {
             return Ok(request.redirect("/login"));
         }
         let next = request.address();
-        let had_session =
-            Kind::Session.values(request.headers, request.route).any(|id| id.starts_with(ID_PREFIX));
-        let is_looping = Kind::JustSignedIn.values(request.headers, request.route).next().is_some();
+        let had_session = request.cookies.values(Kind::Session).any(|id| id.starts_with(ID_PREFIX));
+        let is_looping = request.cookies.values(Kind::JustSignedIn).next().is_some();
         let url = provider.settings.login_url(&next);
         if has_logged_out(request) || !had_session && !is_looping && !passwords.is_empty() {
             return Ok(request.redirect(&crate::visit::address("/login", &[("next", &next)])));
@@ -166,10 +163,8 @@ impl Gate {
     }
 
     pub(super) fn remember_logout(&self, request: &Arrival<'_>, progress: &mut Progress) {
-        if let Some(provider) = &self.provider {
-            progress
-                .cookies
-                .push(provider.settings.cookie_scope().set(&Kind::Session.name(request.route), LOGGED_OUT));
+        if self.provider.is_some() {
+            progress.cookies.push(request.cookies.set(&request.cookies.name(Kind::Session), LOGGED_OUT));
         }
     }
 
@@ -198,10 +193,8 @@ async fn begin(
     progress: &mut Progress,
 ) -> Result<String, Failure> {
     let settings = &provider.settings;
-    let host = |authority: &str| authority.parse::<Authority>().ok().map(|it| it.host().to_ascii_lowercase());
     // The provider returns the visitor to the configured host, which would not get this host's cookies.
-    if request.headers.get("host").and_then(|value| host(value.to_str().ok()?)) != host(settings.authority())
-    {
+    if !settings.is_host_of(request.headers) {
         return Err(oidc::refused(format!(
             "Sign-on works only at {}. If you have opened that address, the operator has to make the proxy keep the Host header.",
             settings.url
@@ -209,10 +202,10 @@ async fn begin(
     }
     let attempt = Attempt::new(request.query.text("next"));
     let url = oidc::authorization_url(provider, &attempt).await?;
-    progress.cookies.extend(attempt.store(settings, request.headers));
+    progress.cookies.extend(attempt.store(request.cookies));
     Ok(url)
 }
 
 fn has_logged_out(request: &Arrival<'_>) -> bool {
-    Kind::Session.values(request.headers, request.route).any(|value| value == LOGGED_OUT)
+    request.cookies.values(Kind::Session).any(|value| value == LOGGED_OUT)
 }

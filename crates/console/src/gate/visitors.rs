@@ -8,8 +8,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use ottla_client_sdk::{OAuthLogin, SaslMechanism};
 
-use super::{Arrival, Gate, Progress, depth, read_form, stale_form};
-use crate::cookies::{Kind, Scope};
+use super::{Arrival, Gate, Progress, read_form, stale_form};
+use crate::cookies::Kind;
 use crate::guard::Rejection;
 use crate::page::Failure;
 use crate::sessions::{Origin, Session, digest, is_same_secret, random_token};
@@ -30,13 +30,12 @@ impl Gate {
         body: &mut Body,
         progress: &mut Progress,
     ) -> Identified {
-        let Arrival { headers, route, path, query, changes, .. } = request;
+        let Arrival { cookies, path, query, changes, .. } = request;
         if let Some(response) = self.sign_on_route(request, progress).await {
             return Ok(Break(response));
         }
-        let known = Kind::Session
-            .values(headers, *route)
-            .find_map(|id| self.sessions.find(id, request.is_activity()));
+        let known =
+            cookies.values(Kind::Session).find_map(|id| self.sessions.find(id, request.is_activity()));
         let known = known.filter(|session| !matches!(session.origin, Origin::Proxy { .. }));
         let anonymous = || Session::new(self.console.client.clone(), None);
         match (&self.console.admission, known) {
@@ -123,7 +122,7 @@ impl Gate {
             return Err(Failure::new(StatusCode::UNAUTHORIZED, "Token ignored", text));
         }
         let is_random = |value: &&str| value.len() == random_token().len() && value.is_ascii();
-        let in_cookie = Kind::Form.values(request.headers, request.route).find(is_random);
+        let in_cookie = request.cookies.values(Kind::Form).find(is_random);
         let id = digest(token);
         let session = match self.sessions.find(&id, true) {
             Some(session) => session,
@@ -143,14 +142,13 @@ impl Gate {
         if let Origin::Proxy { cookie } = &session.origin
             && in_cookie != Some(cookie)
         {
-            let scope = Scope { path: Some("/"), is_secure: request.route.is_https };
-            progress.cookies.push(scope.set(&Kind::Form.name(request.route), cookie));
+            progress.cookies.push(request.cookies.set(&request.cookies.name(Kind::Form), cookie));
         }
         Ok(session)
     }
 
     fn begin(&self, session: Session, request: &Arrival<'_>, progress: &mut Progress) -> Arc<Session> {
-        progress.cookies.push(cookie_scope(request).set(&Kind::Session.name(request.route), &session.id));
+        progress.cookies.push(request.cookies.set(&request.cookies.name(Kind::Session), &session.id));
         self.sessions.add(session)
     }
 
@@ -165,7 +163,7 @@ impl Gate {
         progress.session = None;
         // The cookie of a sign-on stays, so that the next page begins another one.
         if matches!(session.origin, Origin::Entered) {
-            progress.cookies.push(cookie_scope(request).delete(&Kind::Session.name(request.route)));
+            progress.cookies.push(request.cookies.delete(&request.cookies.name(Kind::Session)));
         }
         match session.origin {
             _ if request.changes => Err(login::session_ended()),
@@ -185,14 +183,8 @@ impl Gate {
         if let Origin::SignOn(grant) = &session.origin {
             grant.clone().revoke().await;
         }
-        progress.cookies.push(cookie_scope(request).delete(&Kind::Session.name(request.route)));
+        progress.cookies.push(request.cookies.delete(&request.cookies.name(Kind::Session)));
         self.remember_logout(request, progress);
         request.redirect("/")
     }
-}
-
-/// The login form is in the console's root directory, which is then the cookie's default path. A console without logins also begins
-/// sessions on deeper pages.
-fn cookie_scope(request: &Arrival<'_>) -> Scope<'static> {
-    Scope { path: (depth(request.path) > 0).then_some("/"), is_secure: request.route.is_https }
 }

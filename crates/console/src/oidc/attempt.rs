@@ -1,11 +1,9 @@
 //! A sign-on that has begun. It exists only in a cookie of the browser that began it.
 
-use axum::http::HeaderMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::SignOn;
-use crate::cookies::{self, Scope};
+use crate::cookies::Cookies;
 use crate::sessions::{digest, is_same_secret, random_token};
 
 const COOKIE_PREFIX: &str = "ottla-attempt-";
@@ -29,8 +27,8 @@ impl Attempt {
     }
 
     /// The attempt with this state, if this browser has begun it.
-    pub(crate) fn find(headers: &HeaderMap, state: &str) -> Option<Attempt> {
-        let attempts = cookies::all(headers).filter(|(name, _)| name.starts_with(COOKIE_PREFIX));
+    pub(crate) fn find(cookies: Cookies<'_>, state: &str) -> Option<Attempt> {
+        let attempts = cookies.all().filter(|(name, _)| name.starts_with(COOKIE_PREFIX));
         let mut attempts = attempts.filter_map(|(_, value)| {
             let (secret, next) = value.split_once('.')?;
             let next = String::from_utf8(URL_SAFE_NO_PAD.decode(next).ok()?).ok()?;
@@ -61,32 +59,25 @@ impl Attempt {
     }
 
     /// The cookies that store this attempt, and that delete the oldest ones if the browser has too many.
-    pub(crate) fn store(&self, settings: &SignOn, headers: &HeaderMap) -> Vec<String> {
+    pub(crate) fn store(&self, cookies: Cookies<'_>) -> Vec<String> {
         let value = format!("{}.{}", self.secret, URL_SAFE_NO_PAD.encode(&self.next));
-        let (scope, path) = (settings.cookie_scope(), cookie_path(settings));
-        let scope = Scope { path: Some(&path), ..scope };
-        let mut changes = vec![scope.set_for(&self.cookie_name(), &value, LIFETIME_SECONDS)];
+        let mut changes = vec![cookies.set_for(&self.cookie_name(), &value, LIFETIME_SECONDS)];
         // Browsers send older cookies first.
-        let earlier =
-            Vec::from_iter(cookies::all(headers).filter(|(name, _)| name.starts_with(COOKIE_PREFIX)));
+        let earlier = Vec::from_iter(cookies.all().filter(|(name, _)| name.starts_with(COOKIE_PREFIX)));
         let mut bytes = value.len();
         for (name, value) in earlier.into_iter().rev() {
             bytes += name.len() + value.len();
             if bytes > COOKIES_BYTES_MAX {
-                changes.push(scope.delete(name));
+                changes.push(cookies.delete(name));
             }
         }
         changes
     }
 
     /// The cookie that deletes this attempt.
-    pub(crate) fn delete(&self, settings: &SignOn) -> String {
-        Scope { path: Some(&cookie_path(settings)), ..settings.cookie_scope() }.delete(&self.cookie_name())
+    pub(crate) fn delete(&self, cookies: Cookies<'_>) -> String {
+        cookies.delete(&self.cookie_name())
     }
-}
-
-fn cookie_path(settings: &SignOn) -> String {
-    format!("{}/auth", settings.cookie_scope().path.unwrap_or_default().trim_end_matches('/'))
 }
 
 /// Returns `next` if it can only be a page of the console, and otherwise the first page.

@@ -40,6 +40,15 @@ async fn revoked_credentials_end_the_session_permanently() {
 }
 
 #[tokio::test]
+async fn a_session_ends_as_soon_as_a_page_finds_its_credentials_revoked() {
+    let mut browser = logged_in().await;
+    assert_eq!(browser.get("/login-refused").await.status, 401, "the credentials are still accepted");
+    browser.accepts_logins.store(false, Ordering::Relaxed);
+    assert_eq!(browser.clone().get("/login-refused").await.status, 303);
+    assert_eq!(browser.get("/").await.status, 303);
+}
+
+#[tokio::test]
 async fn automatic_refreshes_are_not_activity() {
     let mut browser = logged_in().await;
     for (cause, status) in [("visitor", 200), ("timer", 200), ("timer", 303)] {

@@ -75,7 +75,7 @@ impl Visitor {
     }
 
     fn let_short_cookies_expire(&mut self) {
-        self.cookies.retain(|name, _| !name.starts_with("ottla-signed-in"));
+        self.cookies.retain(|name, _| !name.starts_with("__Host-ottla-signed-in"));
     }
 
     async fn send(&mut self, method: &str, path: &str, body: &str) -> Answer {
@@ -132,10 +132,19 @@ async fn a_callback_at_another_broker_leads_to_the_requested_page() {
     let mut cookies = answer.headers.get_all("set-cookie").iter().map(|cookie| cookie.to_str().unwrap());
     assert!(
         cookies
-            .all(|it| it.contains("; Path=/tools/kafka") && it.contains("; HttpOnly; SameSite=Lax; Secure"))
+            .all(|it| it.starts_with("__Host-") && it.contains("; Path=/; HttpOnly; SameSite=Lax; Secure"))
     );
     assert_eq!(visitor.get(&second_tab).await.location(), format!("{URL}/"));
     assert!(visitor.get("/").await.body.contains("anna"));
+}
+
+#[tokio::test]
+async fn an_attempt_that_another_host_has_stored_is_not_finished() {
+    let mut visitor = Visitor::new().await;
+    let callback = visitor.begin("/auth/login").await;
+    let (name, value) = visitor.cookies.pop_first().unwrap();
+    visitor.cookies.insert(name.strip_prefix("__Host-").unwrap().to_owned(), value);
+    visitor.get(&callback).await.assert_refusal(401, "began in another browser");
 }
 
 #[tokio::test]
@@ -320,7 +329,8 @@ async fn a_token_in_a_header_counts_only_from_a_trusted_proxy() {
     assert_eq!(visitor.broker.entered(), 1);
 
     let session_id = crate::sessions::digest(&visitor.headers.remove(0).1);
-    visitor.cookies.insert("ottla-console-0".to_owned(), session_id);
+    let console_id = &crate::sessions::digest(&format!("{URL}/"))[..8];
+    visitor.cookies.insert(format!("__Host-ottla-console-0-{console_id}"), session_id);
     assert!(!visitor.is_admitted().await, "no cookie replaces the header");
     visitor.headers = vec![("x-forwarded-access-token", "opaque".to_owned())];
     visitor.broker.accepts_logins.store(false, Ordering::Relaxed);
