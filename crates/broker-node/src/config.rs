@@ -205,6 +205,8 @@ impl BrokerConfig {
         };
         let tls = tls::read(&r, &listeners)?;
         let console = console::read(&r, &listeners.clients, &tls, &sasl)?;
+        let nodes = nodes::read(&r, &listeners)?;
+        nodes::check_controller_protocols(&settings, &ConfigMap::new(), &listeners, roles)?;
         Ok(BrokerConfig {
             node_id,
             roles,
@@ -217,7 +219,7 @@ impl BrokerConfig {
             console,
             registry: registry::read(&r, &listeners, &tls)?,
             tls,
-            nodes: nodes::read(&r, &listeners)?,
+            nodes,
             listeners: listeners.clients,
             advertised_listeners: listeners.advertised,
             inter_broker_listener: listeners.inter_broker,

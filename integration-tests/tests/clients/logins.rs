@@ -197,9 +197,16 @@ async fn java_is_told_when_its_user_is_revoked_while_it_reads() {
     admin.create_acls(&rights).await.unwrap();
     let reader = JavaReader::start(&secured);
     // The connection stays open, but the client has to log in again on it.
-    admin.delete_password("alice", ScramMechanism::Sha512).await.unwrap();
+    admin.set_password("alice", ScramMechanism::Sha512, "changed").await.unwrap();
     let told = reader.end();
     let expected = "SaslAuthenticationException: Authentication failed: invalid credentials";
+    assert!(told.contains(expected), "{told}");
+
+    admin.set_password("alice", ScramMechanism::Sha512, "wonder, land=").await.unwrap();
+    let reader = JavaReader::start(&secured);
+    // The broker closes the connection, and refuses the next login.
+    admin.delete_password("alice", ScramMechanism::Sha512).await.unwrap();
+    let told = reader.end();
     assert!(told.contains(expected), "{told}");
     holds_no_secret(&broker.log_text());
 }
@@ -207,7 +214,7 @@ async fn java_is_told_when_its_user_is_revoked_while_it_reads() {
 #[test]
 fn brokers_log_in_at_each_other() {
     let mut cluster = Cluster::start(&[
-        ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
+        ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"),
         ("inter.broker.listener.name", "PLAINTEXT"),
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("sasl.mechanism.inter.broker.protocol", "PLAIN"),

@@ -204,8 +204,12 @@ fn brokers_reach_each_other_on_a_listener_of_that_protocol() {
     for (address, is_own) in
         [("db1:9093", true), ("localhost:9093", true), ("db2:9093", false), ("db1:1", false)]
     {
-        let loaded =
-            load("", &[], &[listeners, scram[1], &format!("controller.quorum.bootstrap.servers={address}")]);
+        let map = "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
+        let loaded = load(
+            "",
+            &[],
+            &[listeners, map, scram[1], &format!("controller.quorum.bootstrap.servers={address}")],
+        );
         assert_eq!(loaded.is_ok(), is_own, "{address}");
     }
     let of_many = [scram[0], scram[1], "process.roles=broker", "controller.quorum.voters=9@a:1"];
@@ -319,4 +323,36 @@ fn negative_sizes_and_times_leave_it_to_the_system() {
     assert_eq!(config.socket.send_buffer_bytes, None, "-1 is the default");
     assert_eq!(config.socket.receive_buffer_bytes, Some(102_400));
     assert_eq!(config.connections_idle_max, None);
+}
+
+#[test]
+fn with_authentication_the_controller_listener_needs_an_explicit_protocol() {
+    const MAP: &str =
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT";
+    let common = [
+        "sasl.enabled.mechanisms=SCRAM-SHA-512",
+        "ssl.keystore.location=k.pem",
+        "ssl.truststore.location=t.pem",
+    ];
+    let separate = ["process.roles=broker", "controller.quorum.voters=9@a:1"];
+    for (clients, setting, is_refused) in [
+        ("SASL_PLAINTEXT://a:2", "ssl.client.auth=none", true),
+        ("SSL://a:2", "ssl.client.auth=required", true),
+        ("SSL://a:2", "listener.name.ssl.ssl.client.auth=required", true),
+        ("SSL://a:2", "ssl.client.auth=requested", false),
+    ] {
+        let alone = format!("listeners=PLAINTEXT://a:1,{clients}");
+        let combined = format!("{alone},CONTROLLER://a:3");
+        config(&[&common[..], &[setting, &alone]].concat());
+        for layout in [&[combined.as_str()][..], &[&alone, separate[0], separate[1]]] {
+            let with = |map: &str| load("", &[], &[&common[..], layout, &[setting, map]].concat());
+            let refusal = with(MAP).err();
+            assert_eq!(refusal.is_some(), is_refused, "{layout:?} {setting}: {refusal:?}");
+            assert!(refusal.is_none_or(|text| text.contains("add CONTROLLER:SSL or CONTROLLER:SASL_SSL")));
+            with(&format!("{MAP}, controller:PLAINTEXT")).unwrap();
+        }
+    }
+    let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    assert!(error(&[acls, separate[0], separate[1]]).contains("this broker enforces ACLs"));
+    config(&[acls, "super.users=User:ANONYMOUS", separate[0], separate[1]]);
 }

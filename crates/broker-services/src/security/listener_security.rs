@@ -19,7 +19,7 @@ use ottla_controller::{Controller, Settings};
 use ottla_coordinator::settings::{of_controllers, server_tls};
 use ottla_process::audit::principal_called;
 use ottla_process::config::reader::scoped;
-use ottla_process::config::{ListenerTls, Listeners, SaslListener, listeners, providers, sasl, tls};
+use ottla_process::config::{ListenerTls, Listeners, SaslListener, listeners, nodes, providers, sasl, tls};
 use ottla_process::health::Health;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::incremental_alter_configs::{
@@ -215,6 +215,8 @@ impl ListenerSecurity {
             self.seal(config, &listeners.clients, image.acls())?;
         }
         let after = self.after(image, resource)?;
+        nodes::check_controller_protocols(&self.config.settings, &after, &listeners, self.config.roles)
+            .map_err(|error| invalid(error.to_string()))?;
         for listener in &listeners.clients {
             let is_new = !before.clients.contains(listener);
             let concerns_it = |config: &AlterableConfig| self.key_of(&config.name, listener).is_some();

@@ -26,7 +26,7 @@ use ottla_coordinator::{
     ControllerListeners, Coordinator, CoordinatorHandle, CoordinatorOptions, ImageReplica, MetadataFeed,
     OpenError, RemoteOptions, check_foreign, settings,
 };
-use ottla_process::config::{Listeners, listeners};
+use ottla_process::config::{Listeners, listeners, nodes};
 use ottla_process::health::{Health, State};
 use ottla_process::runner;
 use ottla_protocol::generated::broker_registration::BrokerRegistrationRequest;
@@ -244,6 +244,11 @@ pub(crate) async fn join(
 pub(super) fn check_place(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
     authorization::check_entries(config, image)?;
     authorization::check_login(config, image)?;
+    let set = image.config(&Resource::Broker(BrokerId(config.node_id)));
+    // Listeners that cannot be used are reported when they are opened.
+    if let Ok(listeners) = listeners::changed(&config.settings, set, config.roles) {
+        nodes::check_controller_protocols(&config.settings, set, &listeners, config.roles)?;
+    }
     reachable::check_alone(image, BrokerId(config.node_id), &config.inter_broker_listener)
 }
 

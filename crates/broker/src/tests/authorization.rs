@@ -33,6 +33,12 @@ use ottla_transport::server::ConnectionInfo;
 use crate::api::guard::{Guarded, Verdict};
 use crate::api::table;
 
+const AMONG_OTHERS: [&str; 3] = [
+    "process.roles=broker",
+    "controller.quorum.bootstrap.servers=a:1",
+    "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+];
+
 /// A connection with this principal, as the transport reports it.
 fn connection(principal: Option<&str>) -> ConnectionInfo {
     connection_on("TEST", principal)
@@ -101,12 +107,11 @@ fn a_broker_without_rules_has_no_place_in_a_cluster_with_entries() {
 
 #[test]
 fn brokers_need_a_right_as_soon_as_there_are_others() {
-    let among_others = ["process.roles=broker", "controller.quorum.bootstrap.servers=a:1"];
     let may = |config: &BrokerConfig| {
         let image = allowing(&[(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)]);
         ["eve", "bob"].map(|user| may_be_broker(config, image.acls(), &Principal::user(user)))
     };
-    assert_eq!(may(&config(&among_others)), [true, false]);
+    assert_eq!(may(&config(&AMONG_OTHERS)), [true, false]);
     assert_eq!(may(&config(&[])), [true, true]);
 }
 
@@ -117,14 +122,13 @@ fn brokers_may_have_names_of_their_own() {
         let config = config(&[&["super.users=User:broker-2"][..], more].concat());
         ["broker-2", "eve", "bob"].map(|user| may_be_another_broker(&config, image.acls(), user))
     };
-    let among_others = ["process.roles=broker", "controller.quorum.bootstrap.servers=a:1"];
-    assert_eq!(may(&among_others), [true, true, false]);
+    assert_eq!(may(&AMONG_OTHERS), [true, true, false]);
     assert_eq!(may(&[]), [false; 3], "there is no other broker");
 }
 
 #[test]
 fn brokers_may_have_their_right_for_their_own_hosts_alone() {
-    let config = config(&["process.roles=broker", "controller.quorum.bootstrap.servers=a:1"]);
+    let config = config(&AMONG_OTHERS);
     for (host, user, may) in [
         ("10.0.0.1", "eve", true),
         ("10.0.0.1", "bob", false),

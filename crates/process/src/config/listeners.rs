@@ -297,7 +297,7 @@ fn served(r: &Reader<'_>, roles: Roles, controllers: &[String]) -> Result<Listen
     Ok(read)
 }
 
-/// As in Kafka, a controller listener needs no entry in the map.
+/// As in Kafka, a controller listener needs no entry in the map, unless clients have to authenticate (`nodes::check_controller_protocols`).
 fn of_controller(protocols: &BTreeMap<String, SecurityProtocol>, name: &str) -> SecurityProtocol {
     protocols.get(name).copied().unwrap_or(SecurityProtocol::Plaintext)
 }

@@ -5,14 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use ottla_cluster::acl::{Authorizer, Principal, WILDCARD};
+use ottla_cluster::config::ConfigMap;
 use ottla_cluster::config::keys::broker;
 use ottla_protocol::sasl::SaslLogin;
 
 use super::authorizer;
 use super::error::ConfigError;
 use super::listeners::{Listener, Listeners, SecurityProtocol};
-use super::reader::Reader;
+use super::quorum::{self, Roles};
+use super::reader::{Reader, scoped};
 use super::sasl::{node_login, plain_users};
+use super::sources::StaticSettings;
 
 /// Logins on controller listeners, and the users who may log in.
 #[derive(Clone, Debug, Default)]
@@ -80,6 +83,52 @@ pub fn read(r: &Reader<'_>, listeners: &Listeners) -> Result<NodesConfig, Config
         config.users.insert(listener.name.clone(), NodeUsers { node: own.user, passwords });
     }
     Ok(config)
+}
+
+/// Checks that a broker whose clients have to authenticate does not leave the quorum open merely because a controller listener is missing
+/// from `listener.security.protocol.map`. `set` has the settings that were made at run time, and `listeners` reflects them.
+///
+/// # Errors
+/// A controller listener that this node serves or connects to has no entry.
+pub fn check_controller_protocols(
+    settings: &StaticSettings,
+    set: &ConfigMap,
+    listeners: &Listeners,
+    roles: Roles,
+) -> Result<(), ConfigError> {
+    let (r, key) = (Reader::new(settings)?, broker::LISTENER_SECURITY_PROTOCOL_MAP);
+    let maps = [r.value(key.definition), set.get(key.name).map(String::as_str)];
+    let entries =
+        || maps.into_iter().flatten().flat_map(|map| map.split(',')).filter_map(|it| it.split_once(':'));
+    let is_mapped = |name: &str| entries().any(|(mapped, _)| mapped.trim().eq_ignore_ascii_case(name));
+    let remote = listeners.to_controllers.iter().filter(|_| !roles.controller).map(|(name, _)| name);
+    let mut used = listeners.controllers.iter().map(|listener| &listener.name).chain(remote);
+    let Some(name) = used.find(|name| !is_mapped(name)) else { return Ok(()) };
+
+    let value = |key: &str| set.get(key).or_else(|| settings.get(key).map(|setting| &setting.value));
+    let authenticates = |listener: &&Listener| {
+        let client_auth = broker::SSL_CLIENT_AUTH.name;
+        let client_auth = value(&scoped(&listener.name, client_auth)).or_else(|| value(client_auth));
+        listener.protocol.has_logins()
+            || listener.protocol.is_encrypted()
+                && client_auth.is_some_and(|it| it.trim().eq_ignore_ascii_case("required"))
+    };
+    let has_acls = authorizer::read(&r)?.is_some_and(|it| !it.super_users.contains(&Principal::anonymous()));
+    let protection = match listeners.clients.iter().find(authenticates) {
+        Some(listener) => format!("clients have to authenticate on {}", listener.name),
+        None if has_acls => "this broker enforces ACLs".to_owned(),
+        None => return Ok(()),
+    };
+    let reason = format!(
+        "{protection}, but the controller listener {name} has no entry, so that anybody who reaches it could change the cluster without authentication"
+    );
+    let mut advice = format!(
+        "add {name}:SSL or {name}:SASL_SSL on all nodes (see docs/secure/inter-broker.md), or {name}:PLAINTEXT if only nodes can reach that listener"
+    );
+    if quorum::is_founded_alone(&r, listeners) {
+        advice.push_str("; a single node needs no controller listener, so you can instead remove it from listeners and leave out controller.quorum.*");
+    }
+    Err(r.bad(key.name, reason, advice))
 }
 
 /// Reads `ottla.node.principals`. Each has to be a single authenticated user.

@@ -104,7 +104,7 @@ async fn the_registry_forwards_the_groups_and_the_client_id_to_its_leader() {
     let provider = Provider::new();
     let common = [
         "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-        "controller.listener.names=CONTROLLER",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
         "ottla.registry.listener=127.0.0.1:0",
         "sasl.oauthbearer.sub.claim.name=name",
         audit::ENABLE,

@@ -272,9 +272,40 @@ async fn a_broker_with_only_scram_starts_as_long_as_it_is_alone() {
     TestBroker::start_with(&FaultyFiles::new(), &joining).await.stop().await;
     let files = first.files.clone();
     first.stop().await;
-    let listeners = ["listeners=SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"];
+    let listeners = [
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+    ];
     let refusal = TestBroker::refusal(&files, &[&scram[..], &listeners].concat()).await;
     assert!(refusal.contains("has broker 2, too, and brokers log in to each other by PLAIN"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_controller_listener_is_left_open_by_a_change_at_run_time() {
+    const MAP: &str = "listener.security.protocol.map";
+    let broker = started(&[]).await;
+    let listeners = "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
+    let change = async |changes: &[(&str, &str)]| {
+        let configs = changes.iter().map(|&(name, value)| AlterableConfig {
+            name: name.into(),
+            value: Some(value.into()),
+            ..Default::default()
+        });
+        let resource = AlterConfigsResource {
+            resource_type: 4,
+            resource_name: "1".into(),
+            configs: configs.collect(),
+            ..Default::default()
+        };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+        let mut altered: IncrementalAlterConfigsResponse = broker.client.call(&request, 1).await.unwrap();
+        altered.responses.remove(0)
+    };
+    let why = change(&[("listeners", listeners)]).await.error_message.unwrap();
+    assert!(why.contains("the controller listener CONTROLLER has no entry"), "{why}");
+    let map = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
+    assert_eq!(change(&[("listeners", listeners), (MAP, map)]).await.error_code, NONE);
+    broker.stop().await;
 }
 
 /// Users in the metadata are made by more people than know the brokers' password.

@@ -26,7 +26,7 @@ const SECURED: [&str; 10] = [
     "listener.name.sasl_plaintext.plain.sasl.jaas.config=M required username=broker password=x user_broker=x user_alice=x;",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
-    "controller.listener.names=CONTROLLER",
+    "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
     "transaction.state.log.num.partitions=1",
     "transaction.state.log.replication.factor=1",
 ];

@@ -45,7 +45,7 @@ keys! {
     pub const KAFKA_METRICS_REPORTERS: Key<Vec<String>> = KeyDef::new("kafka.metrics.reporters", List, Some(""), ReadOnly, Any, METRICS);
     pub const LISTENER_SECURITY_PROTOCOL_MAP: Key<Vec<String>> = KeyDef::new(
         "listener.security.protocol.map", Text, Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), PerBroker, Any,
-        Honoured("The security protocol of each listener, as NAME:PROTOCOL. Protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL."),
+        Honoured("The security protocol of each listener, as NAME:PROTOCOL. Protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL. A controller listener without an entry is PLAINTEXT; a broker whose clients have to authenticate does not start without that entry."),
     );
     pub const LISTENERS: Key<Vec<String>> = KeyDef::new(
         "listeners", List, Some("PLAINTEXT://127.0.0.1:9092"), PerBroker, Any,
