@@ -15,7 +15,7 @@ x-environment:
   broker: &broker
     KAFKA_LISTENER_NAME_INTERNAL_SSL_CLIENT_AUTH: required
     KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
-    # The connections of a deleted user end within an hour.
+    # Connections with an old password end within an hour.
     KAFKA_CONNECTIONS_MAX_REAUTH_MS: "3600000"
     KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
     KAFKA_SUPER_USERS: User:CN=ottla-node;User:admin

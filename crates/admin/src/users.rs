@@ -38,3 +38,25 @@ pub async fn for_each_mechanism(
     }
     Ok(())
 }
+
+/// Puts the mechanism of the client's own login last. Deleting that password closes the connections of a client that deletes its own user.
+#[must_use]
+pub fn deletion_order(
+    mut mechanisms: Vec<ScramMechanism>,
+    own_mechanism: Option<&str>,
+) -> Vec<ScramMechanism> {
+    mechanisms.sort_by_key(|it| Some(it.name()) == own_mechanism);
+    mechanisms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_password_of_the_own_login_is_deleted_last() {
+        for own in ScramMechanism::ALL {
+            assert_eq!(deletion_order(ScramMechanism::ALL.to_vec(), Some(own.name())).last(), Some(&own));
+        }
+    }
+}

@@ -27,6 +27,7 @@ use groups::GroupsConfig;
 use ottla_cluster::acl::Authorizer;
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::config::keys::broker;
+use ottla_cluster::timeouts::METADATA_AGE_MAX;
 use ottla_coordinator::SnapshotLimits;
 pub use ottla_process::config::{
     AdvertisedListener, ConfigError, HttpListener, Listener, LogFormat, NodesConfig, QuorumConfig, Reader,
@@ -87,6 +88,8 @@ pub struct BrokerConfig {
     pub heartbeat_interval: Duration,
     /// `broker.session.timeout.ms` on this broker. The controller's value decides.
     pub session_timeout: Duration,
+    /// How long the metadata may be unconfirmed before new connections are restricted. This is not a setting; tests lower it.
+    pub metadata_age_max: Duration,
     /// `controlled.shutdown.enable`.
     pub controlled_shutdown_enable: bool,
     /// `log.dirs`, or `log.dir`: at least one, each once.
@@ -227,6 +230,8 @@ impl BrokerConfig {
             advertised_controllers: listeners.advertised_controllers,
             heartbeat_interval: r.get(broker::BROKER_HEARTBEAT_INTERVAL_MS).max(PERIOD_MIN),
             session_timeout: r.get(broker::BROKER_SESSION_TIMEOUT_MS),
+            // Only heartbeats confirm the metadata, and they may be configured to be rare.
+            metadata_age_max: METADATA_AGE_MAX.max(3 * r.get(broker::BROKER_HEARTBEAT_INTERVAL_MS)),
             controlled_shutdown_enable: r.get(broker::CONTROLLED_SHUTDOWN_ENABLE),
             metadata_log_dir: metadata_log_dir(&r, &log_dirs)?,
             metadata_snapshots: SnapshotLimits::default(),

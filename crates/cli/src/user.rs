@@ -38,7 +38,7 @@ pub enum UserCommand {
     Password(PasswordArgs),
     /// Lists SCRAM users; PLAIN users are defined in the brokers' configuration
     List,
-    /// Deletes users; existing connections stay authenticated
+    /// Deletes users, and closes their connections
     Delete {
         /// Names of the users
         #[arg(required = true)]
@@ -198,14 +198,14 @@ async fn list(session: &mut Session) -> Result<()> {
 
 async fn delete(names: &[String], yes: bool, session: &mut Session) -> Result<()> {
     session.confirm(&format!("delete {}?", names.join(", ")), yes)?;
-    let admin = session.admin();
-    session.delete_each("user", names, async |name| delete_passwords(name, &admin).await).await
+    let (admin, own_mechanism) = (session.admin(), session.options.mechanism());
+    session.delete_each("user", names, async |name| delete_passwords(name, &admin, own_mechanism).await).await
 }
 
 /// Deletes all passwords of a user, and thereby the user.
-async fn delete_passwords(name: &str, admin: &Admin) -> Result<()> {
+async fn delete_passwords(name: &str, admin: &Admin, own_mechanism: Option<&str>) -> Result<()> {
     let name = &meant(name, admin).await?;
-    let mechanisms = existing(name, admin).await?;
+    let mechanisms = users::deletion_order(existing(name, admin).await?, own_mechanism);
     Ok(users::for_each_mechanism(name, &mechanisms, "deleted", async |it| {
         admin.delete_password(name, it).await
     })

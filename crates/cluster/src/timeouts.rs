@@ -51,6 +51,8 @@ pub const HEARTBEAT_SLACK: Duration = Duration::from_millis(1500);
 /// How long a fetch from beyond the end of a log, or a write after a stall, waits for the controller to confirm the leader. Within this
 /// time, a broker that has lost the controller notices that itself.
 pub const CONFIRM_MAX: Duration = Duration::from_secs(8);
+/// A broker with an authorizer restricts new connections when the controller has not confirmed its metadata for this long.
+pub const METADATA_AGE_MAX: Duration = Duration::from_secs(20);
 /// How long a controlled shutdown waits for other brokers to lead this broker's partitions.
 pub const CONTROLLED_SHUTDOWN_MAX: Duration = Duration::from_secs(20);
 

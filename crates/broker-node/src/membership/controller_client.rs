@@ -113,6 +113,13 @@ impl ControllerClient {
         self.lifecycle.leases()
     }
 
+    /// See [`Lifecycle::metadata_age`].
+    #[inline]
+    #[must_use]
+    pub fn metadata_age(&self, at: std::time::Instant) -> std::time::Duration {
+        self.lifecycle.metadata_age(at)
+    }
+
     /// See [`Lifecycle::await_lease`].
     pub async fn await_lease(&self) -> bool {
         self.lifecycle.await_lease().await

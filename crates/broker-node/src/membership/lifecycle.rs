@@ -24,6 +24,7 @@ use crate::limits::{
     CONFIRM_MAX, CONTROLLED_SHUTDOWN_MAX, HEARTBEAT_NOTICE_INTERVAL, HEARTBEAT_SLACK, RESIGN_MAX,
     STANDING_INTERVAL, STANDING_INTERVAL_AFTER_STALL, STOPPING_HEARTBEAT_INTERVAL,
 };
+use crate::membership::confirmation::Confirmation;
 use crate::membership::lease::Leases;
 use crate::membership::registration;
 use ottla_process::health;
@@ -76,6 +77,7 @@ pub struct Lifecycle {
     detector: Mutex<StandingDetector>,
     standing: watch::Sender<Standing>,
     leases: Leases,
+    confirmation: Confirmation,
     is_starting: AtomicBool,
 }
 
@@ -152,6 +154,7 @@ impl Lifecycle {
             detector,
             standing,
             leases: Leases::new(),
+            confirmation: Confirmation::new(now.into_std()),
             is_starting: AtomicBool::new(true),
         })
     }
@@ -189,6 +192,13 @@ impl Lifecycle {
     #[must_use]
     pub fn leases(&self) -> &Leases {
         &self.leases
+    }
+
+    /// The time from the controller's last confirmation of this broker's metadata to `at`; zero if there has been one since.
+    #[inline]
+    #[must_use]
+    pub fn metadata_age(&self, at: std::time::Instant) -> Duration {
+        self.confirmation.age(at)
     }
 
     /// Waits until this broker has a lease again. Returns false if it was replaced instead, and after a timeout. Cancel-safe.
@@ -413,6 +423,8 @@ impl Lifecycle {
                 self.detector()
                     .handle_heartbeat_response(index, response.is_fenced && !response.should_shut_down);
                 self.detector().handle_controller_confirmation(self.leases.time_ms(sent));
+                self.confirmation.handle_response(sent.into_std(), index);
+                self.confirmation.handle_applied(context.image.borrow().index());
                 self.handle_response(context, &response, target);
                 self.last_heartbeat
                     .send_replace(LastHeartbeat { sent, next_by: sent + context.interval + HEARTBEAT_SLACK });
@@ -448,6 +460,7 @@ impl Lifecycle {
         let mut images = context.image.clone();
         loop {
             let image = images.borrow_and_update().clone();
+            self.confirmation.handle_applied(image.index());
             let standing = self.detector().update(self.leases.time_ms(Instant::now()), &image).clone();
             self.infer_state(context, &image, &standing);
             let is_new = *self.standing.borrow() != standing;

@@ -1,5 +1,6 @@
 //! This broker and the controller: registration, heartbeats and requests.
 
+mod confirmation;
 pub mod controller_client;
 pub mod lease;
 pub mod lifecycle;

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use ottla_broker_clients::observations::errors::Occurrence;
 use ottla_broker_clients::observations::recent::{Sender, cut};
 use ottla_broker_coordination::limits::REQUEST_BYTES_INLINE_MAX;
+use ottla_broker_services::security::stale_metadata;
 use ottla_protocol::generated::{ApiKey, ErrorCode, RequestHeader};
 use ottla_protocol::wire::Reader;
 use ottla_transport::server::{ConnectionInfo, Failure, Reply, Service};
@@ -117,6 +118,9 @@ impl Dispatch {
         };
         if let Some(why) = self.state.authentication.refusal(connection, key) {
             return Err(closing(LOGIN_REQUIRED, audited(format!("{} {why}", key.name()))));
+        }
+        if self.state.refuses_for_stale_metadata(connection, key) {
+            return Err(closing(ErrorCode::BrokerNotAvailable.name(), stale_metadata::REFUSAL.to_owned()));
         }
         let unsupported = |reason| closing(ErrorCode::UnsupportedVersion.name(), reason);
         let (api, (oldest, newest)) = self

@@ -30,8 +30,11 @@ use ottla_broker_services::faults::Faults;
 use ottla_broker_services::registry::SchemaRegistry;
 use ottla_broker_services::security::authentication::Authentication;
 use ottla_broker_services::security::listener_security::ListenerSecurity;
+use ottla_broker_services::security::stale_metadata;
 use ottla_cluster::image::{BrokerImage, MetadataImage};
+use ottla_protocol::generated::ApiKey;
 use ottla_protocol::ids::BrokerId;
+use ottla_transport::server::ConnectionInfo;
 
 use crate::api::old_clients::OldClients;
 use crate::api::records::early_batches::EarlyBatches;
@@ -138,6 +141,18 @@ impl State {
     #[must_use]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.partitions.image()
+    }
+
+    /// Whether the connection has to be closed because the metadata is stale; see [`stale_metadata`]. False until its client has logged in,
+    /// if it has to.
+    #[inline]
+    #[must_use]
+    pub fn refuses_for_stale_metadata(&self, connection: &ConnectionInfo, api: ApiKey) -> bool {
+        stale_metadata::restricts(&self.config, &self.controller, connection)
+            && connection.login_max().is_none()
+            // Only super users have no `Access`.
+            && self.authorization.access(connection, api, &[], || self.image()).is_some()
+            && !self.authorization.is_broker(connection, api, || self.image())
     }
 
     /// Where requests are counted for the history.

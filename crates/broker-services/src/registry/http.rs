@@ -31,6 +31,7 @@ use crate::limits::{
     REGISTRY_RECEIVE_MAX,
 };
 use crate::security::authentication::{Authentication, HttpRefusal, HttpSession};
+use crate::security::stale_metadata;
 
 /// The listener, bound but not serving yet.
 pub struct BoundRegistry {
@@ -190,24 +191,7 @@ impl Server {
         let header =
             |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         connection.set_client_id(cut(&header(USER_AGENT).unwrap_or_default()));
-        let mut client = ClientIdentity::of(connection);
-        if connection.principal().is_some() {
-            self.registry.audit.authenticated(&client, connection.listener(), "HTTP with a certificate");
-        } else if self.needs_login() {
-            let (image, header) = (self.registry.partitions.image(), header(AUTHORIZATION));
-            let login = self.authentication.log_in_by_http(
-                (connection, session),
-                header.as_deref(),
-                &image,
-                &self.registry.turns,
-            );
-            client = login.await.map_err(|why| match why {
-                HttpRefusal::Missing | HttpRefusal::Password | HttpRefusal::Token(_) => {
-                    Response::error(401, why)
-                }
-                HttpRefusal::Busy(text) => self.refuse("logins", &connection.client(), 42901, text),
-            })?;
-        }
+        let client = self.identify(connection, session, header(AUTHORIZATION).as_deref()).await?;
         let key = key_of(&client);
         let too_large = || {
             let why =
@@ -232,6 +216,43 @@ impl Server {
             },
             reservation,
         ))
+    }
+
+    /// The client of a request with this `Authorization` header.
+    async fn identify(
+        &self,
+        connection: &ConnectionInfo,
+        session: &HttpSession,
+        header: Option<&str>,
+    ) -> Result<ClientIdentity, Response> {
+        let (config, controller) = (&self.registry.partitions.config, &self.registry.controller);
+        let unavailable = || Response::error(503, stale_metadata::REFUSAL);
+        let mut client = ClientIdentity::of(connection);
+        if connection.principal().is_some() {
+            self.registry.audit.authenticated(&client, connection.listener(), "HTTP with a certificate");
+        } else if self.needs_login() {
+            let image = self.registry.partitions.image();
+            let login = self.authentication.log_in_by_http(
+                (connection, session),
+                header,
+                &image,
+                &self.registry.turns,
+            );
+            client = login.await.map_err(|why| match why {
+                // The user or the password may be newer than this broker's metadata.
+                HttpRefusal::Password if stale_metadata::restricts(config, controller, connection) => {
+                    unavailable()
+                }
+                HttpRefusal::Missing | HttpRefusal::Password | HttpRefusal::Token(_) => {
+                    Response::error(401, why)
+                }
+                HttpRefusal::Busy(text) => self.refuse("logins", &connection.client(), 42901, text),
+            })?;
+        }
+        if stale_metadata::refuses_http(config, controller, connection, &client) {
+            return Err(unavailable());
+        }
+        Ok(client)
     }
 
     fn reserve(&self, client: &ClientKey, bytes: usize) -> Result<Option<Reservation>, Response> {

@@ -7,6 +7,7 @@ mod kerberos;
 mod kerberos_files;
 mod keytab_watcher;
 mod reserved_names;
+mod revocation;
 mod sessions;
 mod tokens;
 
@@ -45,6 +46,7 @@ pub use jwks::check_key_files;
 pub use kerberos::check_kerberos;
 use kerberos::{Accepted, Kerberos};
 pub use reserved_names::ReservedNames;
+use revocation::PasswordLogins;
 use sessions::Sessions;
 use tokens::Bearer;
 
@@ -70,6 +72,7 @@ pub struct Authentication {
     /// By connection id. Removed when the login succeeds.
     exchanges: DashMap<u64, Exchange>,
     sessions: Sessions,
+    password_logins: PasswordLogins,
     backoff: LoginBackoff,
     proven: ProvenPasswords,
     audit: Arc<Audit>,
@@ -101,7 +104,7 @@ enum ExchangeState {
     /// The client's first message is expected.
     First,
     /// The client has received a challenge, and its proof is expected.
-    Proof { challenge: Box<ScramChallenge>, user: String },
+    Proof { challenge: Box<ScramChallenge>, user: String, credential: ScramCredential },
     /// The client's Kerberos ticket is valid, and its choice of a security layer is expected.
     Negotiating { negotiation: Negotiation, user: String },
     /// The client's token is refused for this reason, which it is told when it has acknowledged the challenge.
@@ -170,6 +173,7 @@ impl Authentication {
             secret: random::id(),
             exchanges: DashMap::new(),
             sessions: Sessions::default(),
+            password_logins: PasswordLogins::default(),
             backoff: LoginBackoff::default(),
             proven: ProvenPasswords::default(),
             audit,
@@ -325,6 +329,7 @@ impl Authentication {
     pub fn closed(&self, connection: &ConnectionInfo) {
         self.exchanges.remove(&connection.id());
         self.sessions.forget(connection.id());
+        self.password_logins.forget(connection.id());
     }
 
     /// Why the connection may not send this request now; `None` if it may.
@@ -514,7 +519,14 @@ impl Authentication {
             return Err((ErrorCode::SaslAuthenticationFailed, text));
         }
         let mechanism = exchange.mechanism;
-        let said = self.judge(&listener, mechanism, state, message, image, &mut exchange.unmapped_name);
+        let said = self.judge(
+            (connection, &listener),
+            mechanism,
+            state,
+            message,
+            image,
+            &mut exchange.unmapped_name,
+        );
         if !matches!(said, Ok(StepResult::Continue { .. })) {
             connection.set_unmapped_name(exchange.unmapped_name.as_deref());
         }
@@ -586,7 +598,7 @@ impl Authentication {
 
     fn judge(
         &self,
-        listener: &SaslListener,
+        (connection, listener): (&ConnectionInfo, &SaslListener),
         mechanism: Mechanism,
         state: ExchangeState,
         message: &[u8],
@@ -596,7 +608,11 @@ impl Authentication {
         match (mechanism, state) {
             (Mechanism::Password(SaslMechanism::Plain), ExchangeState::First) => {
                 let credentials = PlainCredentials::parse(message)?;
-                if !credentials.is_right(listener.plain_users.get(&credentials.user).map(String::as_str)) {
+                self.password_logins.register(connection, SaslMechanism::Plain, &credentials.user);
+                // The user may have been removed just before the login was registered.
+                let current = self.listener(connection);
+                let password = current.as_ref().and_then(|it| it.plain_users.get(&credentials.user));
+                if !credentials.is_right(password.map(String::as_str)) {
                     return Err(LoginFailure::of(credentials.user, SaslError::Refused));
                 }
                 Ok(StepResult::Authenticated {
@@ -609,11 +625,12 @@ impl Authentication {
             (Mechanism::Password(SaslMechanism::Scram(mechanism)), ExchangeState::First) => {
                 let first = ScramFirst::parse(message)?;
                 let user = first.user.clone();
+                self.password_logins.register(connection, SaslMechanism::Scram(mechanism), &user);
                 let credential = self.credential(image, &user, mechanism);
                 let nonce = format!("{:032x}", u128::from_be_bytes(random::id().0));
-                let (challenge, answer) = first.challenge(credential, &nonce);
+                let (challenge, answer) = first.challenge(credential.clone(), &nonce);
                 Ok(StepResult::Continue {
-                    next: ExchangeState::Proof { challenge: Box::new(challenge), user },
+                    next: ExchangeState::Proof { challenge: Box::new(challenge), user, credential },
                     answer,
                 })
             }
@@ -645,7 +662,11 @@ impl Authentication {
                 }),
                 Err(why) => Err(LoginFailure::of(user, why)),
             },
-            (_, ExchangeState::Proof { challenge, user }) => match challenge.check(message) {
+            (_, ExchangeState::Proof { challenge, user, credential }) => match challenge.check(message) {
+                // The user was deleted, or the password changed, after the challenge.
+                Ok(_) if self.credential(image, &user, credential.mechanism) != credential => {
+                    Err(LoginFailure::of(user, SaslError::Refused))
+                }
                 Ok(answer) => {
                     Ok(StepResult::Authenticated { answer, user, groups: Arc::default(), lifetime: None })
                 }

@@ -137,6 +137,7 @@ impl ListenerReconciler {
             bound
         });
         let bound = binding.await.expect("binding listeners does not panic");
+        self.parts.authentication.revoke_plain_logins(server);
         for (listener, bound) in bound {
             if bound.is_err() && listener.name == self.parts.config.inter_broker_listener {
                 self.unusable = Some(listener.clone());

@@ -12,6 +12,8 @@
 //!    `ListenerReconciler::follow` opens and closes listeners, and `ListenerSecurity::apply` updates the others.
 //! 4. Controller listeners have the coordinator's `server/admission.rs`. Clients and followers use `transport::client`, with a `SaslLogin` and
 //!    a `ClientTls`. The client crate's connections share `Tokens`, and are replaced at half of their login's lifetime.
+//! 5. `authentication::revocation` closes the connections of deleted users. A broker that may have missed a deletion restricts new
+//!    connections (`stale_metadata`).
 
 pub mod authentication;
 pub mod listener_reconciler;
@@ -19,3 +21,4 @@ pub mod listener_security;
 pub mod secrets;
 #[cfg(any(test, feature = "testing"))]
 pub mod signer;
+pub mod stale_metadata;

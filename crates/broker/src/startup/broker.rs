@@ -474,6 +474,7 @@ fn metadata_applier(
     publish: watch::Sender<Arc<MetadataImage>>,
 ) -> impl Fn(Arc<MetadataImage>, MetadataDelta) + Send + Sync + use<> {
     let (me, metrics, quotas) = (BrokerId(state.config.node_id), state.metrics.clone(), state.quotas.clone());
+    let authentication = state.authentication.clone();
     move |image, delta| {
         let before = publish.borrow().clone();
         metrics.replication.count(&before, &image, &delta, me);
@@ -484,6 +485,7 @@ fn metadata_applier(
             server.unmute_all();
         }
         publish.send_replace(image.clone());
+        authentication.revoke_scram_logins(&server, &delta.credentials_removed);
         // After the image is published: `DirectoryAssignments::look_for_shortage` reads the latest published one, and must not
         // overwrite this with an older state.
         assignments.update(&image, &delta);

@@ -136,7 +136,8 @@ pub fn of_reauthentication(id: i32, settings: &Settings) -> Option<Finding> {
     (!names.is_empty()).then(|| Finding {
         severity: Severity::Note,
         place: format!("broker {id}, {}", names.join(" ")),
-        what: "open connections keep working after a user is deleted or a password is changed".to_owned(),
+        what: "open connections keep working after a password is changed or a Kerberos principal is disabled"
+            .to_owned(),
         advice: format!("set {REAUTHENTICATION}=3600000 if all clients can reauthenticate"),
     })
 }

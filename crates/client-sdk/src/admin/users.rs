@@ -86,8 +86,8 @@ impl Admin {
             .await
     }
 
-    /// Deletes a user's password for one mechanism, and with the last one the user. Connections that are already logged
-    /// in stay open.
+    /// Deletes a user's password for one mechanism, and with the last one the user. Ottla closes the connections
+    /// that logged in with this password; Kafka leaves them open.
     ///
     /// # Errors
     /// [`Error::Refused`] with `ResourceNotFound` when there is none.

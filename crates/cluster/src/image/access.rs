@@ -94,6 +94,7 @@ impl MetadataImage {
             users.remove(user);
         }
         delta.users_changed.insert(user.to_owned());
+        delta.credentials_removed.insert((user.to_owned(), mechanism));
         Ok(())
     }
 

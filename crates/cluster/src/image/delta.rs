@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_protocol::sasl::ScramMechanism;
 
 use super::{MetadataImage, Resource, TopicImage};
 
@@ -29,6 +30,9 @@ pub struct MetadataDelta {
     pub acls_changed: bool,
     /// Users whose passwords were set, changed or deleted.
     pub users_changed: BTreeSet<String>,
+    /// SCRAM credentials that were deleted, even if they were created again. Between two snapshots this includes changed credentials,
+    /// which cannot be distinguished from recreated ones.
+    pub credentials_removed: BTreeSet<(String, ScramMechanism)>,
     /// Whether client quotas changed.
     pub client_quotas_changed: bool,
 }

@@ -79,6 +79,13 @@ impl MetadataDelta {
         delta
             .users_changed
             .extend(users.filter(|user| old.users().get(*user) != new.users().get(*user)).cloned());
+        for (user, credentials) in old.users().iter() {
+            for (mechanism, credential) in credentials {
+                if new.users().get(user).and_then(|it| it.get(mechanism)) != Some(credential) {
+                    delta.credentials_removed.insert((user.clone(), *mechanism));
+                }
+            }
+        }
         delta
     }
 

@@ -67,9 +67,9 @@ pub(super) async fn save(visit: Visit) -> Result<Response, Failure> {
 pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
     let (name, admin) = (visit.form.required("name")?, visit.admin());
     let user = admin.list_users().await?.into_iter().find(|user| user.name == name);
-    for (mechanism, _) in
-        user.ok_or_else(|| Failure::not_found(format!("The user {name} does not exist.")))?.mechanisms
-    {
+    let user = user.ok_or_else(|| Failure::not_found(format!("The user {name} does not exist.")))?;
+    let mechanisms = user.mechanisms.into_iter().map(|(mechanism, _)| mechanism).collect();
+    for mechanism in ottla_admin::users::deletion_order(mechanisms, visit.session.options.mechanism()) {
         admin.delete_password(name, mechanism).await?;
     }
     Ok(visit.done(

@@ -367,4 +367,6 @@ fn a_snapshot_has_users_and_rights() {
     let between = MetadataDelta::between(&MetadataImage::default(), &image);
     assert_eq!((between.acls_changed, between.users_changed.len()), (true, 2));
     assert!(MetadataDelta::between(&image, &image).is_empty());
+    let removed = MetadataDelta::between(&image, &MetadataImage::default()).credentials_removed;
+    assert!(image.users().keys().all(|user| removed.iter().any(|(name, _)| name == user)));
 }

@@ -86,6 +86,12 @@ impl ConnectionInfo {
         self.connected_at
     }
 
+    /// When it was accepted, by the monotonic clock.
+    #[inline]
+    pub fn accepted(&self) -> Instant {
+        self.accepted
+    }
+
     /// Whether the client has lately sent a request before it had the response to the previous one.
     pub fn is_pipelining(&self) -> bool {
         self.pipelining_left.load(Ordering::Relaxed) > 0

@@ -13,7 +13,7 @@ use crate::network::Established;
 use crate::pool::BufferPool;
 use crate::tls::ServerTls;
 use socket2::SockRef;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
@@ -125,15 +125,26 @@ impl Server {
         stop.cancel();
         // A panic of the task has been reported already, and has closed its socket.
         task.await.ok();
-        let (shared, name) = (self.shared.clone(), name.to_owned());
-        shared.registry.send(Command::Drain, |connection| connection.info.listener() == name);
+        let name = name.to_owned();
+        self.drain(move |connection| connection.listener() == name);
+    }
+
+    /// Closes the connections with these ids. No more requests are read from them, and their long polls get no reply. They are closed once
+    /// their other pending replies are sent, or after `drain_max`. Must be called inside a tokio runtime.
+    pub fn close_connections(&self, ids: BTreeSet<u64>) {
+        self.drain(move |connection| ids.contains(&connection.id()));
+    }
+
+    fn drain(&self, is_meant: impl Fn(&ConnectionInfo) -> bool + Send + 'static) {
+        let shared = self.shared.clone();
+        shared.registry.send(Command::Drain, |it| it.command() == Command::Run && is_meant(&it.info));
         self.shared.tasks.spawn(async move {
             let drain_time = tokio::time::sleep(shared.options.drain_max);
             // If the server stops meanwhile, it closes these connections, too.
             if shared.shutdown.run_until_cancelled(drain_time).await.is_some() {
-                shared.registry.send(Command::Stop, |connection| {
-                    connection.command() == Command::Drain && connection.info.listener() == name
-                });
+                shared
+                    .registry
+                    .send(Command::Stop, |it| it.command() == Command::Drain && is_meant(&it.info));
             }
         });
     }

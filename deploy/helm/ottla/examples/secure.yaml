@@ -6,7 +6,7 @@ external: {enabled: true, type: NodePort}
 schemaRegistry: {enabled: true}
 settings:
   auto.create.topics.enable: false
-  # The connections of a deleted user end within an hour. Remove this if a client cannot reauthenticate.
+  # Connections with an old password end within an hour. Remove this if a client cannot reauthenticate.
   connections.max.reauth.ms: 3600000
   log.retention.bytes: 10000000000
   # For `ottla audit`.

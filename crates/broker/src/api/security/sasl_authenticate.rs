@@ -11,6 +11,7 @@ use ottla_broker_records::api::request::RawRequest;
 use ottla_broker_records::api::request::decode;
 use ottla_broker_records::api::state::State;
 use ottla_broker_services::security::authentication::LoginReply;
+use ottla_broker_services::security::stale_metadata;
 use ottla_protocol::generated::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_transport::server::{Answer, ConnectionInfo, Reply, ReplyFrame};
@@ -31,7 +32,7 @@ pub(crate) fn handle(
     Reply::hold(async move {
         call.frame(&match heard.await {
             // Clients treat an error response as final, but retry after a closed connection.
-            Err((ErrorCode::ThrottlingQuotaExceeded, text)) => return Answer::Close(text.into()),
+            Err((code, text)) if closes_connection(code) => return Answer::Close(text.into()),
             Ok(LoginReply { answer, lifetime, .. }) => SaslAuthenticateResponse {
                 auth_bytes: answer,
                 session_lifetime_ms: i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX),
@@ -75,7 +76,22 @@ async fn handle_message(
         }
         Err(refused) => Err(refused),
     };
-    if let Err((code @ ErrorCode::ThrottlingQuotaExceeded, why)) = &heard {
+    let is_refused = match &heard {
+        Ok(_) => state.refuses_for_stale_metadata(&connection, ApiKey::SaslAuthenticate),
+        // The user or the password may be newer than this broker's metadata.
+        Err((code, _)) => {
+            *code == ErrorCode::SaslAuthenticationFailed
+                && stale_metadata::restricts(&state.config, &state.controller, &connection)
+        }
+    };
+    let heard = if is_refused {
+        Err((ErrorCode::BrokerNotAvailable, stale_metadata::REFUSAL.to_owned()))
+    } else {
+        heard
+    };
+    if let Err((code, why)) = &heard
+        && closes_connection(*code)
+    {
         // It closes the connection, so that no response has it.
         state
             .errors
@@ -85,4 +101,9 @@ async fn handle_message(
         tokio::time::sleep(authentication.failure_delay()).await;
     }
     heard
+}
+
+/// Whether the client should retry after this error, which is therefore not sent.
+fn closes_connection(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::ThrottlingQuotaExceeded | ErrorCode::BrokerNotAvailable)
 }

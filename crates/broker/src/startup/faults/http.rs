@@ -17,6 +17,7 @@ use ottla_broker_clients::admission::work_queues::WorkQueue;
 use ottla_broker_clients::observations::recent::cut;
 use ottla_broker_records::api::state::State;
 use ottla_broker_services::security::authentication::{HttpRefusal, HttpSession};
+use ottla_broker_services::security::stale_metadata;
 use ottla_console::guard::{self, Policy, Rejection};
 use ottla_process::audit::ClientIdentity;
 use ottla_process::http::HttpServer;
@@ -130,6 +131,9 @@ impl Server {
             }
             HttpRefusal::Busy(_) => Refusal::new(StatusCode::TOO_MANY_REQUESTS, why),
         })?;
+        if stale_metadata::refuses_http(&state.config, &state.controller, &connection, &client) {
+            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, stale_metadata::REFUSAL));
+        }
         if !state.authorization.may_alter_cluster(&client, ApiKey::ManageFaults, &state.image()) {
             return Err(Refusal::new(
                 StatusCode::FORBIDDEN,

@@ -32,6 +32,7 @@ mod logins;
 mod observations;
 mod protection;
 pub mod registry;
+mod revocation;
 mod rights;
 mod rights_matrix;
 mod schema_validation;

@@ -36,7 +36,7 @@ pub fn schema(kind: &str) -> String {
     json!({"schema": format!("\"{kind}\"")}).to_string()
 }
 
-fn basic(user: &str, password: &str) -> String {
+pub fn basic(user: &str, password: &str) -> String {
     let encoded = base64::engine::general_purpose::STANDARD.encode(format!("{user}:{password}"));
     format!("Authorization: Basic {encoded}\r\n")
 }

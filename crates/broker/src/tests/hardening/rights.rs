@@ -241,7 +241,7 @@ async fn only_brokers_replicate() {
 }
 
 /// Changes the users of PLAIN on the second listener.
-async fn change_users(broker: &TestBroker, users: &str) -> (i16, String) {
+pub async fn change_users(broker: &TestBroker, users: &str) -> (i16, String) {
     let config = AlterableConfig {
         name: "listener.name.sasl_plaintext.plain.sasl.jaas.config".into(),
         value: Some(users.into()),

@@ -98,14 +98,14 @@ pub fn numbered_of(producer: i64, sequence: i32) -> Vec<u8> {
     builder.finish().unwrap()
 }
 
-fn config(overrides: &[&str]) -> BrokerConfig {
+pub fn config(overrides: &[&str]) -> BrokerConfig {
     let mut overrides: Vec<String> = overrides.iter().map(ToString::to_string).collect();
     overrides.insert(0, "listeners=PLAINTEXT://127.0.0.1:0".to_owned());
     let settings = StaticSettings::gather(None, [], &overrides).unwrap();
     BrokerConfig::from_settings(settings).unwrap()
 }
 
-fn shell() -> Shell {
+pub fn shell() -> Shell {
     // As the process does. With the usual soft limit of 1,024, the listener for brokers would take only 64 connections.
     ottla_process::runner::raise_descriptor_limit();
     Shell::new(CONTROL.handle().clone())
