@@ -241,22 +241,27 @@ impl Cluster {
         Self::prepare(settings).begin()
     }
 
-    /// All six nodes with these additional settings, not started yet.
+    /// All six nodes with these additional settings, not started yet. The replication settings are explicit, so that they also hold for
+    /// the programs of the last release.
     #[must_use]
     pub fn prepare(settings: &[(&str, &str)]) -> Self {
+        Self::prepare_with_defaults(
+            &[&[("default.replication.factor", "3"), ("min.insync.replicas", "2")], settings].concat(),
+        )
+    }
+
+    /// All six nodes with only their ids, their addresses and these settings, not started yet.
+    #[must_use]
+    pub fn prepare_with_defaults(settings: &[(&str, &str)]) -> Self {
         let home = home();
         let ports: Vec<u16> = (0..3).map(|_| free_port()).collect();
         let voters: Vec<_> = (101..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
-        let common: Vec<String> = [
-            ("controller.listener.names", "CONTROLLER"),
-            ("controller.quorum.voters", &voters.join(",")),
-            ("default.replication.factor", "3"),
-            ("min.insync.replicas", "2"),
-        ]
-        .iter()
-        .chain(settings)
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect();
+        let common: Vec<String> =
+            [("controller.listener.names", "CONTROLLER"), ("controller.quorum.voters", &voters.join(","))]
+                .iter()
+                .chain(settings)
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect();
         let node = |kind: NodeKind, index: usize, port: u16| {
             let (role, id, listener) = match kind {
                 NodeKind::Coordinator => ("controller", 101 + index, "CONTROLLER"),

@@ -21,7 +21,6 @@ pub(crate) async fn create(
     let wanted = image
         .topic_layers(name, BrokerId(config.node_id), &config.fixed)
         .get(broker::OFFSETS_TOPIC_REPLICATION_FACTOR);
-    let live = image.brokers().filter(|it| !it.fenced && !it.in_controlled_shutdown).count();
     let setting = |&(name, value): &(&str, &str)| CreatableTopicConfig {
         name: name.into(),
         value: Some(value.into()),
@@ -30,7 +29,7 @@ pub(crate) async fn create(
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions: 1,
-        replication_factor: wanted.min(live.try_into().unwrap_or(i16::MAX)).max(1),
+        replication_factor: wanted.min(image.brokers().count().try_into().unwrap_or(i16::MAX)).max(1),
         configs: settings.iter().map(setting).collect(),
         ..Default::default()
     };

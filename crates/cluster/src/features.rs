@@ -94,6 +94,9 @@ pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
 /// finalized either.
 pub const ACL_NETWORKS_FEATURE: &str = "ottla.acl.networks";
 
+/// A broker that lists this feature was started with `min.insync.replicas=1`. The controller then does not apply its higher default, under
+/// which that broker could not commit alone. The feature is never finalized.
+pub const MIN_INSYNC_ONE_FEATURE: &str = "ottla.min.insync.one";
 /// A broker with `ottla.faults.enable` registers with this feature. It is never finalized.
 pub const FAULTS_FEATURE: &str = "ottla.faults";
 /// A broker that lists this feature has a bucket for tiered topics. It is never finalized either.

@@ -215,12 +215,13 @@ impl Controller<'_> {
     /// only know AlterConfigs send these values back with every change.
     fn is_sent_back(&self, resource: &Resource, change: &Change<'_>) -> bool {
         let for_all = broker_key(change.name).filter(|key| key.scope == Scope::AllBrokers);
+        let derived = &self.image.derived_defaults(None);
         let told = match resource {
             Resource::Broker(_) if concerns_listeners(change.name) => {
                 self.image.config(resource).get(change.name).map(String::as_str)
             }
             Resource::Broker(_) if for_all.is_some() => {
-                self.topic_layers(&EMPTY_CONFIG).for_all_brokers(change.name)
+                Layers { derived, ..self.topic_layers(&EMPTY_CONFIG) }.for_all_brokers(change.name)
             }
             _ => None,
         };

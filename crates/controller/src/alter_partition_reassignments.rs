@@ -85,7 +85,8 @@ impl Controller<'_> {
                 let mut change = self.change_of(topic, number, partition);
                 change.set_election(self.election_for(topic));
                 change.set_replicas(start(partition, &target));
-                Ok(change.record())
+                let replicas_reduced = topic.gains_replicas && target.len() < factor;
+                Ok(change.record().map(|record| PartitionChangeRecord { replicas_reduced, ..record }))
             }
         }
     }

@@ -86,7 +86,7 @@ impl Controller<'_> {
         let first = i32::try_from(present).expect("partition numbers are 32 bits");
         let replicas = match &request.assignments {
             None => {
-                let like = replication_factor(topic);
+                let like = topic.replication_factor();
                 place(
                     &self.image,
                     &topic.name,
@@ -117,7 +117,7 @@ impl Controller<'_> {
                 brokers.len()
             ));
         }
-        let like = replication_factor(topic);
+        let like = topic.replication_factor();
         let mut replicas = Vec::with_capacity(brokers.len());
         for chosen in brokers {
             let chosen = validate_assignment(&self.image, chosen)?;
@@ -132,10 +132,6 @@ impl Controller<'_> {
         }
         Ok(replicas)
     }
-}
-
-fn replication_factor(topic: &TopicImage) -> usize {
-    topic.partitions.first().map_or(0, |partition| partition.replication_factor())
 }
 
 fn additional(topic: &TopicImage, count: i32) -> Result<usize, Refusal> {

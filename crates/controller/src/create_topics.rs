@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ottla_cluster::config::{ConfigMap, DescribeOptions, EMPTY_CONFIG, TopicConfig, topic_key};
-use ottla_cluster::features::{KAFKA_HASH_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{MetadataRecord, Resource};
+use ottla_cluster::config::{ConfigMap, DescribeOptions, EMPTY_CONFIG, Layers, TopicConfig, topic_key};
+use ottla_cluster::features::{KAFKA_HASH_LEVEL, OTTLA_FEATURE, SAFE_DEFAULTS_LEVEL};
+use ottla_cluster::image::{DEFAULT_REPLICAS, MetadataRecord, Resource};
 use ottla_cluster::limits::{CONFIG_VALUE_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX};
 use ottla_cluster::topic_name::{
     AUDIT_TOPIC, INTERNAL_TOPICS, METADATA_TOPIC, OFFSETS_TOPIC, validate_topic_name,
@@ -117,8 +117,21 @@ impl Controller<'_> {
         let (name, owner) = (topic.name.detached(), owner.map(Str::from));
         let hashed_as_kafka =
             name.as_str() == OFFSETS_TOPIC && self.image.feature(OTTLA_FEATURE) >= KAFKA_HASH_LEVEL;
+        let factor = replicas.first().map_or(0, Vec::len);
+        let gains_replicas = topic.assignments.is_empty()
+            && self.chosen_replication_factor(topic).is_none()
+            && factor < DEFAULT_REPLICAS
+            && self.image.feature(OTTLA_FEATURE) >= SAFE_DEFAULTS_LEVEL;
         records.push(
-            TopicRecord { name, topic_id: id, owner, hashed_as_kafka, ..TopicRecord::default() }.into(),
+            TopicRecord {
+                name,
+                topic_id: id,
+                owner,
+                hashed_as_kafka,
+                gains_replicas,
+                ..TopicRecord::default()
+            }
+            .into(),
         );
         let (resource_type, _) = Resource::Topic(String::new()).to_wire();
         records.extend(configs.iter().map(|(name, value)| {
@@ -133,10 +146,8 @@ impl Controller<'_> {
             name: topic.name.detached(),
             topic_id: id,
             num_partitions: i32::try_from(replicas.len()).expect("bounded by the limit of a request"),
-            replication_factor: replicas
-                .first()
-                .map_or(-1, |first| i16::try_from(first.len()).unwrap_or(i16::MAX)),
-            configs: Some(self.result_configs(&configs)),
+            replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
+            configs: Some(self.result_configs(&configs, factor)),
             ..CreatableTopicResult::default()
         };
         Ok(PlannedTopic { records: budget.charge(records)?, result, partitions: replicas.len() })
@@ -163,6 +174,14 @@ impl Controller<'_> {
         }
     }
 
+    /// The replication factor of the request or of `default.replication.factor`; `None` if neither has one.
+    fn chosen_replication_factor(&self, topic: &CreatableTopic) -> Option<i16> {
+        match topic.replication_factor {
+            -1 => self.settings.default_replication_factor,
+            asked => Some(asked),
+        }
+    }
+
     fn automatic(
         &self,
         topic: &CreatableTopic,
@@ -173,10 +192,9 @@ impl Controller<'_> {
             -1 => self.settings.num_partitions,
             asked => asked,
         };
-        let replication_factor = match topic.replication_factor {
-            -1 => self.settings.default_replication_factor,
-            asked => asked,
-        };
+        let replication_factor = self.chosen_replication_factor(topic).unwrap_or_else(|| {
+            i16::try_from(self.image.default_replication_factor()).expect("at most DEFAULT_REPLICAS")
+        });
         if partitions <= 0 {
             let text = "Number of partitions was set to an invalid non-positive value.".to_owned();
             return Err((ErrorCode::InvalidPartitions, text));
@@ -219,8 +237,10 @@ impl Controller<'_> {
     }
 
     /// All effective values, as CreateTopics returns them from version 5 on (KIP-525). Kafka does not normalize those of the request here.
-    fn result_configs(&self, set: &ConfigMap) -> Vec<CreatableTopicConfigs> {
-        let entries = self.topic_layers(set).describe_topic(None, DescribeOptions::default());
+    fn result_configs(&self, set: &ConfigMap, factor: usize) -> Vec<CreatableTopicConfigs> {
+        let derived = &self.image.derived_defaults(Some(factor));
+        let entries =
+            Layers { derived, ..self.topic_layers(set) }.describe_topic(None, DescribeOptions::default());
         let configs = entries.into_iter().map(|entry| CreatableTopicConfigs {
             value: set.get(&entry.name).cloned().or(entry.value).map(Str::from),
             name: entry.name.into(),

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use ottla_cluster::config::keys::{broker, topic};
 use ottla_cluster::config::{Durability, Key, Value};
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, ELIGIBLE_LEADERS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{MetadataRecord, PartitionImage, Resource, TopicImage};
+use ottla_cluster::features::{
+    DISK_CHECKS_LEVEL, ELIGIBLE_LEADERS_LEVEL, MIN_INSYNC_ONE_FEATURE, OTTLA_FEATURE,
+};
+use ottla_cluster::image::{MetadataRecord, MinInsync, PartitionImage, Resource, TopicImage};
 use ottla_cluster::limits::ELECTIONS_PER_REBALANCE_MAX;
 use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::topic_name::INTERNAL_TOPICS;
@@ -171,20 +173,26 @@ impl Controller<'_> {
     /// What a topic requires of its replicas. Brokers keep internal topics durable, whatever their settings say.
     fn requirements_of(&self, topic: &str) -> TopicRequirements {
         if self.image.feature(OTTLA_FEATURE) < ELIGIBLE_LEADERS_LEVEL {
-            return TopicRequirements { min_insync_replicas: 0, is_in_memory: false };
+            return TopicRequirements { min_insync: MinInsync::Fixed(0), is_in_memory: false };
         }
         let is_in_memory = self.topic_value(topic, topic::OTTLA_DURABILITY) == Durability::Replicated
             && !INTERNAL_TOPICS.contains(&topic);
-        TopicRequirements { min_insync_replicas: self.min_insync(topic), is_in_memory }
+        TopicRequirements { min_insync: self.min_insync(topic), is_in_memory }
     }
 
     /// How many replicas of a partition have to be in sync: `min.insync.replicas` of its topic, but no more than it has.
     pub(super) fn min_insync_replicas(&self, topic: &str, partition: &PartitionImage) -> usize {
-        partition.min_isr(self.min_insync(topic))
+        partition.min_isr(self.min_insync(topic).of(partition))
     }
 
-    pub(super) fn min_insync(&self, topic: &str) -> usize {
-        usize::try_from(self.topic_value(topic, topic::MIN_INSYNC_REPLICAS)).expect("the key is at least 1")
+    /// `min.insync.replicas` of a topic. Where a broker's file sets it to 1, the default does not apply: it would make replicas eligible,
+    /// and so keep that broker from committing alone. Leaders without that setting still require their own default.
+    pub(super) fn min_insync(&self, topic: &str) -> MinInsync {
+        let set =
+            self.topic_layers(self.image.config(&Resource::Topic(topic.to_owned()))).min_insync_replicas();
+        let of_brokers =
+            || self.image.brokers().any(|it| it.features.contains_key(MIN_INSYNC_ONE_FEATURE)).then_some(1);
+        self.image.min_insync(set.or_else(of_brokers))
     }
 
     /// `unclean.leader.election.enable` of a topic.

@@ -9,7 +9,6 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
 use ottla_protocol::generated::create_topics::{CreatableTopic, CreatableTopicConfig};
 
-use super::placement::active_count;
 use super::{Controller, Refusal};
 
 /// Lowest value of `segment.bytes`; Kafka accepts less for `offsets.topic.segment.bytes`.
@@ -43,7 +42,7 @@ impl Controller<'_> {
     }
 
     /// The internal topic of this name as configured on the broker that asks, or else on the controller, with at most as many replicas as
-    /// there are live brokers.
+    /// there are brokers. Fenced ones count, so that an outage does not lower the number.
     pub(super) fn internal_topic(
         &self,
         name: &str,
@@ -69,7 +68,7 @@ impl Controller<'_> {
         let segment_bytes = asked_or(segment_bytes, settings.segment_bytes);
         // With fewer replicas than its own setting, the controller would add the others a moment later.
         let factor = i16::try_from(factor).unwrap_or(i16::MAX).max(settings.replication_factor);
-        let live = i16::try_from(active_count(&self.image)).unwrap_or(i16::MAX);
+        let brokers = i16::try_from(self.image.brokers().count()).unwrap_or(i16::MAX);
         let mut configs = vec![
             (topic::CLEANUP_POLICY.name, "compact".to_owned()),
             (topic::COMPRESSION_TYPE.name, "producer".to_owned()),
@@ -85,7 +84,7 @@ impl Controller<'_> {
         Some(CreatableTopic {
             name: name.into(),
             num_partitions: asked_or(partitions, settings.num_partitions),
-            replication_factor: factor.min(live).max(1),
+            replication_factor: factor.min(brokers).max(1),
             configs: configs
                 .into_iter()
                 .map(|(name, value)| CreatableTopicConfig {

@@ -19,6 +19,7 @@ mod delete_acls;
 mod delete_topics;
 mod elect_leaders;
 mod elections;
+mod growth;
 mod internal_topics;
 mod list_config_resources;
 mod list_partition_reassignments;
@@ -93,8 +94,8 @@ pub struct Settings {
     pub partitions_max: usize,
     /// Bytes that the settings of all topics may take.
     pub settings_bytes_max: usize,
-    /// `default.replication.factor`
-    pub default_replication_factor: i16,
+    /// `default.replication.factor`, if it is set.
+    pub default_replication_factor: Option<i16>,
     /// `delete.topic.enable`
     pub delete_topic_enable: bool,
     /// `broker.session.timeout.ms`
@@ -126,8 +127,9 @@ impl Settings {
             num_partitions: layers.get(broker::NUM_PARTITIONS),
             partitions_max: layers.get(broker::OTTLA_PARTITIONS_MAX),
             settings_bytes_max: SETTINGS_BYTES_MAX,
-            default_replication_factor: i16::try_from(layers.get(broker::DEFAULT_REPLICATION_FACTOR))
-                .unwrap_or(i16::MAX),
+            default_replication_factor: broker::DEFAULT_REPLICATION_FACTOR
+                .value_in(&fixed)
+                .map(|factor| i16::try_from(factor).unwrap_or(i16::MAX)),
             delete_topic_enable: layers.get(broker::DELETE_TOPIC_ENABLE),
             broker_session_ms: i64::try_from(layers.get(broker::BROKER_SESSION_TIMEOUT_MS).as_millis())
                 .expect("the key is an INT"),

@@ -23,7 +23,7 @@
 mod handover;
 
 use ottla_cluster::features::{DISK_CHECKS_LEVEL, HANDOVER_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{BrokerImage, LOST_DIRECTORY, MetadataImage, PartitionImage};
+use ottla_cluster::image::{BrokerImage, LOST_DIRECTORY, MetadataImage, MinInsync, PartitionImage};
 use ottla_cluster::limits::DEGRADED_ISR_MIN;
 use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::generated::records::PartitionChangeRecord;
@@ -42,7 +42,7 @@ const NO_LEADER_CHANGE: i32 = -2;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicRequirements {
     /// `min.insync.replicas`: while fewer are in sync, others may be eligible. 0 where no replica ever is.
-    pub(super) min_insync_replicas: usize,
+    pub(super) min_insync: MinInsync,
     /// Whether a broker that stops uncleanly may lose acknowledged records (`ottla.durability=replicated`).
     pub(super) is_in_memory: bool,
 }
@@ -278,10 +278,10 @@ impl<'a> PartitionChange<'a> {
 
     fn routes(&self) -> Routes<'a> {
         let online = self.replicas.iter().filter(|(id, _)| self.can_lead(*id));
-        let factor = self.replicas.iter().filter(|(id, _)| !self.adding.contains(id)).count();
+        let factor = self.replication_factor();
         Routes {
             online: online.filter_map(|(id, _)| Some((*id, &self.image.broker(*id)?.condition))).collect(),
-            min_isr: self.requirements.min_insync_replicas.min(factor),
+            min_isr: self.requirements.min_insync.with_replicas(factor).min(factor),
         }
     }
 
@@ -361,10 +361,15 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// `min.insync.replicas`, raised as in [`PartitionImage::min_isr`].
-    fn min_insync_replicas(&self) -> usize {
+    /// The number of replicas without those being added.
+    fn replication_factor(&self) -> usize {
+        self.replicas.iter().filter(|(id, _)| !self.adding.contains(id)).count()
+    }
+
+    /// How many of `factor` replicas have to be in sync, as in [`PartitionImage::min_isr`].
+    fn min_isr(&self, factor: usize) -> usize {
         let floor = self.slow_replicas().next().map_or(0, |_| DEGRADED_ISR_MIN);
-        self.requirements.min_insync_replicas.max(floor)
+        self.requirements.min_insync.with_replicas(factor).max(floor).min(factor)
     }
 
     /// Fills an ISR that would be empty: with an eligible replica that can lead, else with its last member. If that member has lost its
@@ -383,8 +388,7 @@ impl<'a> PartitionChange<'a> {
     /// Whether too few replicas are in sync for anything to be committed. `min.insync.replicas` is capped at the number of replicas
     /// without those being added, as in the leader.
     fn is_under_min_isr(&self) -> bool {
-        let factor = self.replicas.iter().filter(|(id, _)| !self.adding.contains(id)).count();
-        self.isr.len() < self.min_insync_replicas().min(factor)
+        self.isr.len() < self.min_isr(self.replication_factor())
     }
 
     /// Whether nothing can have been committed since the eligible replicas were determined: because too few are in sync now, or because
@@ -479,7 +483,7 @@ impl<'a> PartitionChange<'a> {
     pub(super) fn needs_others_than(&self, staying: &[BrokerId]) -> bool {
         let complete = [self.isr.clone(), self.eligible()].concat();
         let kept = complete.iter().filter(|id| staying.contains(id)).count();
-        kept < complete.len() && kept < self.min_insync_replicas().min(staying.len())
+        kept < complete.len() && kept < self.min_isr(staying.len())
     }
 
     fn reassignment(&self) -> Reassignment {

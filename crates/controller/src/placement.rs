@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cluster::image::MetadataImage;
+use ottla_cluster::image::{BrokerImage, MetadataImage};
 use ottla_cluster::limits::DEGRADED_ISR_MIN;
 use ottla_cluster::topic_name::{SCHEMAS_TOPIC, is_internal};
 use ottla_protocol::generated::ErrorCode;
@@ -14,7 +14,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 use super::Refusal;
 
 /// Chooses replicas for `count` new partitions of the topic `name`, which may be new. The first replica of each is on a broker that may lead;
-/// fenced brokers are used only if the others do not suffice. See [`Loads::new`] for cordoned ones.
+/// fenced brokers are used only if the others do not suffice. See [`candidates`] for cordoned ones.
 pub(super) fn place(
     image: &MetadataImage,
     name: &str,
@@ -115,11 +115,6 @@ pub(super) fn leader_rank(image: &MetadataImage, id: BrokerId) -> (bool, bool) {
     (image.degradation(id).is_some(), image.is_cordoned(id))
 }
 
-/// How many brokers may lead.
-pub(super) fn active_count(image: &MetadataImage) -> usize {
-    image.brokers().filter(|broker| is_active(image, broker.id)).count()
-}
-
 /// Whether a broker may lead and join an ISR.
 pub(super) fn is_active(image: &MetadataImage, id: BrokerId) -> bool {
     image.broker(id).is_some_and(|broker| !broker.fenced && !broker.in_controlled_shutdown)
@@ -131,6 +126,18 @@ pub(super) fn directory(image: &MetadataImage, id: BrokerId) -> Uuid {
         Some([only]) => *only,
         _ => Uuid::ZERO,
     }
+}
+
+/// The brokers that may get replicas of the topic `name`. Cordoned brokers are left out, unless an internal topic needs them for its
+/// `factor` replicas: offsets must not lose their redundancy to a cordon.
+pub(super) fn candidates<'a>(
+    image: &'a MetadataImage,
+    name: &str,
+    factor: usize,
+) -> impl Iterator<Item = &'a BrokerImage> + use<'a> {
+    let uncordoned = image.brokers().filter(|it| is_active(image, it.id) && !image.is_cordoned(it.id));
+    let needs_all = (is_internal(name) || name == SCHEMAS_TOPIC) && uncordoned.count() < factor;
+    image.brokers().map(|broker| &**broker).filter(move |broker| needs_all || !image.is_cordoned(broker.id))
 }
 
 /// The load of every registered broker that may get replicas of a topic.
@@ -154,8 +161,7 @@ struct Load<'a> {
 }
 
 impl<'a> Loads<'a> {
-    /// The load over all topics; the leaders and replicas of the topic `name` are also counted separately. Cordoned brokers are
-    /// left out, unless an internal topic needs them for its `factor` replicas: offsets must not lose their redundancy to a cordon.
+    /// The load over all topics; the leaders and replicas of the topic `name` are also counted separately.
     pub(super) fn new(
         image: &'a MetadataImage,
         name: &str,
@@ -163,23 +169,20 @@ impl<'a> Loads<'a> {
         entropy: &mut dyn FnMut() -> u64,
     ) -> Self {
         let topic = image.topic_by_name(name);
-        let uncordoned = image.brokers().filter(|it| is_active(image, it.id) && !image.is_cordoned(it.id));
-        let needs_all = (is_internal(name) || name == SCHEMAS_TOPIC) && uncordoned.count() < factor;
-        let brokers =
-            image.brokers().filter(|broker| needs_all || !image.is_cordoned(broker.id)).map(|broker| {
-                let total = image.usage().broker_load(broker.id);
-                let load = Load {
-                    rack: broker.rack.as_deref(),
-                    is_active: is_active(image, broker.id),
-                    would_slow_writes: factor <= DEGRADED_ISR_MIN && broker.condition.degradation.is_some(),
-                    rank: entropy(),
-                    leaders_of_topic: 0,
-                    leaders: total.leaders,
-                    replicas_of_topic: 0,
-                    replicas: total.replicas,
-                };
-                (broker.id, load)
-            });
+        let brokers = candidates(image, name, factor).map(|broker| {
+            let total = image.usage().broker_load(broker.id);
+            let load = Load {
+                rack: broker.rack.as_deref(),
+                is_active: is_active(image, broker.id),
+                would_slow_writes: factor <= DEGRADED_ISR_MIN && broker.condition.degradation.is_some(),
+                rank: entropy(),
+                leaders_of_topic: 0,
+                leaders: total.leaders,
+                replicas_of_topic: 0,
+                replicas: total.replicas,
+            };
+            (broker.id, load)
+        });
         let mut loads = Self { brokers: brokers.collect(), followers: BTreeMap::new() };
         for partition in topic.iter().flat_map(|topic| &topic.partitions) {
             if let Some(leader) = partition.replicas.first() {

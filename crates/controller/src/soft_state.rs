@@ -17,7 +17,7 @@ use super::overdue_handovers::OpenHandovers;
 use super::reactions::Reactions;
 use stale_metadata::Stall;
 
-/// Interval between checks for missing replicas of `__consumer_offsets`, for eligible replicas and for reassignments.
+/// Interval between checks for missing replicas, for eligible replicas and for reassignments.
 const RAISE_INTERVAL_MS: i64 = 10_000;
 
 /// The soft state of one term as controller. Times are monotonic milliseconds.
@@ -263,9 +263,9 @@ impl SoftState {
         self.expect_tick();
     }
 
-    /// A broker has begun to serve, so that more replicas may be possible.
-    pub(super) fn raise_soon(&mut self, now_ms: i64) {
-        self.raise_due_ms = now_ms;
+    /// Brings the next check for missing replicas forward, as when a broker has begun to serve.
+    pub(super) fn raise_soon(&mut self, due_ms: i64) {
+        self.raise_due_ms = due_ms;
         self.expect_tick();
     }
 

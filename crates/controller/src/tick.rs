@@ -1,19 +1,22 @@
 //! What the controller does without a request: it fences silent brokers, reacts to slow ones and broken links, returns leadership to preferred leaders,
-//! raises internal topics to their replication factor, and re-evaluates eligible replicas and reassignments.
+//! raises topics to their replication factor, and re-evaluates eligible replicas and reassignments.
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
-use ottla_cluster::image::{DegradationCause, MetadataImage, MetadataRecord, PartitionImage};
+use ottla_cluster::image::{DegradationCause, PartitionImage};
 use ottla_protocol::ids::BrokerId;
 
-use super::placement::{Loads, active_count};
-use super::reassignment::{is_in_progress, start};
+use super::growth::RAISED_PARTITIONS_MAX;
+use super::reassignment::is_in_progress;
 use super::soft_state::SoftState;
 use super::{Context, Controller, Outcome};
 
 /// Interval between checks for overdue handovers, while some are open.
 const HANDOVER_CHECK_MS: i64 = 1000;
+/// Pause before further partitions get replicas, if they were too many for one decision.
+const RAISE_PAUSE_MS: i64 = 1000;
 
 /// Something that a tick has done, for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,8 +40,8 @@ pub enum TickEvent {
     },
     /// This many partitions are led by their preferred leader again.
     Rebalanced(usize),
-    /// This many partitions of an internal topic get more replicas.
-    Raised(&'static str, usize),
+    /// This many partitions of a topic get more replicas.
+    Raised(Arc<str>, usize),
 }
 
 impl fmt::Display for TickEvent {
@@ -105,6 +108,7 @@ impl Controller<'_> {
             }
             records.extend(new);
         }
+        let mut raise_again = false;
         if soft_state.raise_due_ms <= now_ms {
             // Re-evaluates these partitions: the previous controller may have been configured with a higher `min.insync.replicas`, and a
             // reassignment may have been waiting for a leader.
@@ -113,70 +117,18 @@ impl Controller<'_> {
             records.extend(self.change_partitions(is_open, |_| ()));
             // A leader may have handed over to a cordoned broker, if only that had its records.
             records.extend(self.apply_conditions());
-            for (name, settings) in self.internal_topics().into_iter().chain(self.service_topics()) {
-                let new = self.raise_topic(name, settings.replication_factor, context);
-                if !new.is_empty() {
-                    response.push(TickEvent::Raised(name, new.len()));
-                }
-                records.extend(new);
-            }
+            let raised = self.raise_topics(context);
+            raise_again = raised.records.len() == RAISED_PARTITIONS_MAX;
+            records.extend(raised.records);
+            response.extend(raised.response);
         }
         if !soft_state.open_handovers.is_empty() {
             soft_state.reactions.react_at(now_ms + HANDOVER_CHECK_MS);
         }
         soft_state.schedule(now_ms, rebalance_again);
+        if raise_again {
+            soft_state.raise_soon(now_ms + RAISE_PAUSE_MS);
+        }
         Outcome { records, response }
     }
-
-    /// Adds replicas to partitions of an internal topic that have fewer than the configured factor, as far as there are brokers, and
-    /// spreads their preferred leaders over all brokers.
-    fn raise_topic(&mut self, name: &str, configured: i16, context: &mut Context<'_>) -> Vec<MetadataRecord> {
-        let Some(topic) = self.image.topic_by_name(name).cloned() else { return Vec::new() };
-        let configured = usize::try_from(configured).unwrap_or(1);
-        let factor = configured.min(active_count(&self.image));
-        let low = |partition: &PartitionImage| {
-            let kept = without_lost(&self.image, partition);
-            // A reassignment to a broker that is no longer registered would never end, so that a new one replaces it.
-            let is_settled = kept.len() < partition.replicas.len() || !is_in_progress(partition);
-            (is_settled && kept.len() < factor).then_some(kept)
-        };
-        let mut records: Vec<MetadataRecord> = Vec::new();
-        if topic.partitions.iter().any(|partition| low(partition).is_some()) {
-            let mut loads = Loads::new(&self.image, name, factor, context.entropy);
-            for (number, partition) in topic.partitions() {
-                let Some(kept) = low(partition) else { continue };
-                let target = more_replicas(&mut loads, kept, factor);
-                let mut change = self.change_of(&topic, number, partition);
-                change.set_replicas(start(partition, &target));
-                records.extend(change.record().map(MetadataRecord::from));
-            }
-        }
-        self.apply_records(&records);
-        records
-    }
-}
-
-/// The replicas of a partition without those that are being added on a broker that is no longer registered.
-fn without_lost(image: &MetadataImage, partition: &PartitionImage) -> Vec<BrokerId> {
-    let is_lost = |id: &BrokerId| partition.adding.contains(id) && image.broker(*id).is_none();
-    partition.replicas.iter().copied().filter(|id| !is_lost(id)).collect()
-}
-
-/// The replicas of a partition and new ones up to `factor`. The broker with the fewest preferred leaderships comes first.
-fn more_replicas(loads: &mut Loads<'_>, mut target: Vec<BrokerId>, factor: usize) -> Vec<BrokerId> {
-    let first = target.first().copied();
-    while target.len() < factor {
-        let Some(next) = loads.next_follower(&target) else { break };
-        loads.add_replica(first.unwrap_or(next), next);
-        target.push(next);
-    }
-    if let Some(first) = first {
-        loads.remove_leader(first);
-    }
-    if let Some(leader) = loads.next_leader(&target) {
-        loads.add_leader(leader);
-        target.retain(|id| *id != leader);
-        target.insert(0, leader);
-    }
-    target
 }

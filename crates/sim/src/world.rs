@@ -266,7 +266,10 @@ impl World {
             value: Some(value.as_str().into()),
             ..CreatableTopicConfig::default()
         };
-        let mut configs = vec![set("min.insync.replicas", min_insync_replicas.to_string())];
+        // Two is the default for three replicas. With more brokers, a partition of the main topic may be moved to only two.
+        let is_default = min_insync_replicas == 2 && (name != crate::TOPIC || self.config.brokers == 3);
+        let min_insync = (!is_default).then(|| min_insync_replicas.to_string());
+        let mut configs = Vec::from_iter(min_insync.map(|count| set("min.insync.replicas", count)));
         if name == crate::TOPIC {
             let durability = if durability == Durability::Durable { "durable" } else { "replicated" };
             configs.push(set("unclean.leader.election.enable", allows_unclean.to_string()));

@@ -2,7 +2,9 @@
 
 use std::fmt::Error;
 
-use ottla_cluster::image::{Degradation, MetadataDelta, MetadataImage, PartitionImage, TopicImage};
+use ottla_cluster::image::{
+    Degradation, MetadataDelta, MetadataImage, MinInsync, PartitionImage, TopicImage,
+};
 use ottla_process::metrics::{NodeLinks, counter, gauge};
 use ottla_protocol::copies::{Problem, ProblemKind};
 use ottla_protocol::ids::BrokerId;
@@ -68,7 +70,7 @@ impl ClusterView {
         image: &MetadataImage,
         me: BrokerId,
         now_ms: i64,
-        min_isr: impl Fn(&TopicImage) -> usize,
+        min_isr: impl Fn(&TopicImage) -> MinInsync,
     ) -> Self {
         let mut view = Self { metadata_index: u64::try_from(image.index()).unwrap_or(0), ..Self::default() };
         for broker in image.brokers() {
@@ -89,7 +91,7 @@ impl ClusterView {
                     continue;
                 }
                 let factor = partition.replication_factor();
-                let min = partition.min_isr(*min.get_or_insert_with(|| min_isr(topic)));
+                let min = partition.min_isr(min.get_or_insert_with(|| min_isr(topic)).of(partition));
                 let isr = partition.isr.len();
                 view.led += 1;
                 view.under_replicated += u64::from(partition.is_under_replicated());
@@ -369,9 +371,9 @@ mod tests {
         change(&[3], Some(3));
         let counted = [&metrics.leaderships, &metrics.isr_shrinks, &metrics.isr_expands].map(Counter::get);
         assert_eq!(counted, [1, 2, 1], "partitions of other leaders are not counted");
-        let view = ClusterView::of(&made(), two, 0, |_| 2);
+        let view = ClusterView::of(&made(), two, 0, |_| MinInsync::Fixed(2));
         assert_eq!((view.partitions, view.led), (1, 0));
-        let view = ClusterView::of(&made(), one, 0, |_| 2);
+        let view = ClusterView::of(&made(), one, 0, |_| MinInsync::Fixed(2));
         assert_eq!((view.led, view.under_replicated, view.leaderless), (1, 0, 0));
     }
 
@@ -397,7 +399,7 @@ mod tests {
             ];
             records.iter().for_each(|record| image.apply(record, &mut MetadataDelta::default()).unwrap());
         }
-        let view = ClusterView::of(&image, BrokerId(1), 100_500, |_| 1);
+        let view = ClusterView::of(&image, BrokerId(1), 100_500, |_| MinInsync::Fixed(1));
         assert_eq!(
             [view.closed, view.closed_without_round, view.lacking_tombstones, view.round_age_seconds],
             [4, 2, 1, 3]

@@ -4,8 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
+use ottla_cluster::config::keys::broker::MIN_INSYNC_REPLICAS;
 use ottla_cluster::features::{
-    ACL_NETWORKS_FEATURE, COORDINATOR_FEATURE, FAULTS_FEATURE, Features, Levels, REMOTE_STORAGE_FEATURE,
+    ACL_NETWORKS_FEATURE, COORDINATOR_FEATURE, FAULTS_FEATURE, Features, Levels, MIN_INSYNC_ONE_FEATURE,
+    REMOTE_STORAGE_FEATURE,
 };
 use ottla_cluster::image::BrokerImage;
 use ottla_coordinator::{CoordinatorHandle, RequestError};
@@ -60,19 +62,21 @@ pub fn request(
     listening: &[(String, SocketAddr)],
 ) -> BrokerRegistrationRequest {
     let known = Features::known();
-    let coordinator = (COORDINATOR_FEATURE, Levels { min: 1, max: 1 });
-    let coordinator = config.roles.controller.then_some(coordinator);
-    let networks = (ACL_NETWORKS_FEATURE, Levels { min: 1, max: 1 });
-    let bucket = config.tiering.place().map(|_| (REMOTE_STORAGE_FEATURE, Levels { min: 1, max: 1 }));
-    let faults = config.faults_enable.then_some((FAULTS_FEATURE, Levels { min: 1, max: 1 }));
-    let features = known.iter().chain([networks]).chain(coordinator).chain(bucket).chain(faults).map(
-        |(name, levels)| Feature {
-            name: name.into(),
-            min_supported_version: levels.min,
-            max_supported_version: levels.max,
-            ..Default::default()
-        },
-    );
+    let marks = [
+        (ACL_NETWORKS_FEATURE, true),
+        (COORDINATOR_FEATURE, config.roles.controller),
+        (REMOTE_STORAGE_FEATURE, config.tiering.place().is_some()),
+        (FAULTS_FEATURE, config.faults_enable),
+        (MIN_INSYNC_ONE_FEATURE, MIN_INSYNC_REPLICAS.value_in(&config.fixed) == Some(1)),
+    ];
+    let marks =
+        marks.into_iter().filter_map(|(name, applies)| applies.then_some((name, Levels { min: 1, max: 1 })));
+    let features = known.iter().chain(marks).map(|(name, levels)| Feature {
+        name: name.into(),
+        min_supported_version: levels.min,
+        max_supported_version: levels.max,
+        ..Default::default()
+    });
     BrokerRegistrationRequest {
         broker_id: config.node_id,
         cluster_id: cluster_id.into(),

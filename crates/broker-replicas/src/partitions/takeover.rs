@@ -106,14 +106,13 @@ impl Dependencies {
             let mut configured = None;
             for (index, partition) in topic.partitions().filter(|(_, it)| it.replicas.contains(&me)) {
                 let configured = *configured.get_or_insert_with(|| {
-                    usize::try_from(effective::topic(config, image, &topic.name).min_insync_replicas)
-                        .unwrap_or(1)
+                    image.min_insync(effective::topic(config, image, &topic.name).min_insync_replicas)
                 });
                 let key = PartitionKey { topic: topic.name.clone(), topic_id: topic.id, index };
                 replicas.push(OtherReplicas {
                     assigned: others(&partition.replicas),
                     in_sync: others(&partition.isr),
-                    min_insync_replicas: partition.min_isr(configured),
+                    min_insync_replicas: partition.min_isr(configured.of(partition)),
                     is_hanging: logs.directory_of(&key) == place,
                 });
             }

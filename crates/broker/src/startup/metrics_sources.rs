@@ -57,8 +57,7 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
     shell.metrics.set_cluster(move || {
         let image = images.borrow().clone();
         let min_isr = |topic: &TopicImage| {
-            let config = effective::topic(&config, &image, &topic.name);
-            usize::try_from(config.min_insync_replicas).unwrap_or(1)
+            image.min_insync(effective::topic(&config, &image, &topic.name).min_insync_replicas)
         };
         let mut view = ClusterView::of(&image, BrokerId(config.node_id), now_ms(), min_isr);
         view.links.node_id = config.node_id;

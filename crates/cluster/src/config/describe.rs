@@ -80,9 +80,11 @@ impl Describer<'_> {
         let resource = Resource::from_wire(kind, name).ok_or_else(|| {
             invalid(format!("there is no configuration for resource type {kind} with name {name:?}"))
         })?;
-        let layers = self.image.layers(&resource, self.node, self.fixed);
+        let topic = self.image.topic_by_name(name).filter(|_| matches!(resource, Resource::Topic(_)));
+        let derived = &self.image.derived_defaults(topic.map(|topic| topic.replication_factor()));
+        let layers = Layers { derived, ..self.image.layers(&resource, self.node, self.fixed) };
         match resource {
-            Resource::Topic(_) if self.image.topic_by_name(name).is_none() => {
+            Resource::Topic(_) if topic.is_none() => {
                 validate_topic_name(name).map_err(|text| (ErrorCode::InvalidTopicException, text))?;
                 Err((ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}")))
             }

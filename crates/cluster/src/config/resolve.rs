@@ -22,6 +22,8 @@ pub struct Layers<'a> {
     pub cluster: &'a ConfigMap,
     /// Set in the broker's file, on its command line or in its environment.
     pub fixed: &'a ConfigMap,
+    /// Defaults that depend on the cluster, and are described instead of those of the keys.
+    pub derived: &'a ConfigMap,
 }
 
 /// With eligible leader replicas, Kafka always has a value of this key for all brokers, and tools show it as such. So where none is set,
@@ -75,7 +77,8 @@ pub struct ConfigSynonym {
 
 impl Default for Layers<'_> {
     fn default() -> Self {
-        Self { resource: &EMPTY_CONFIG, broker: &EMPTY_CONFIG, cluster: &EMPTY_CONFIG, fixed: &EMPTY_CONFIG }
+        let empty = &EMPTY_CONFIG;
+        Self { resource: empty, broker: empty, cluster: empty, fixed: empty, derived: empty }
     }
 }
 
@@ -84,6 +87,26 @@ impl<'a> Layers<'a> {
     #[must_use]
     pub fn get<T: Value>(&self, key: Key<T>) -> T {
         key.read(self.valid_text(key.definition).as_deref())
+    }
+
+    /// A topic's `min.insync.replicas`; `None` if it is set nowhere, so that the default of the cluster applies.
+    #[must_use]
+    pub fn min_insync_replicas(&self) -> Option<usize> {
+        let set = [self.resource, self.broker, self.cluster, self.fixed]
+            .into_iter()
+            .find_map(|it| it.get(MIN_INSYNC))?;
+        set.trim().parse().ok().filter(|count| *count > 0)
+    }
+
+    fn default_of(&self, key: &KeyDef) -> Option<&'a str> {
+        self.derived.get(key.name).map(String::as_str).or(key.default)
+    }
+
+    /// The defaults that could apply: those of the broker keys that provide the default, else the key's own.
+    fn defaults(&self, key: &KeyDef) -> Vec<(&'static str, &'a str)> {
+        let named = |key: &KeyDef| Some((key.name, self.default_of(key)?));
+        let broker: Vec<_> = key.synonyms.iter().filter_map(|synonym| named(synonym.key)).collect();
+        if broker.is_empty() { named(key).into_iter().collect() } else { broker }
     }
 
     fn valid_text(&self, key: &KeyDef) -> Option<String> {
@@ -155,7 +178,7 @@ impl<'a> Layers<'a> {
         let mut cluster = self.cluster.clone();
         cluster
             .extend(self.for_all_brokers(MIN_INSYNC).map(|value| (MIN_INSYNC.to_owned(), value.to_owned())));
-        let only_cluster = Layers { cluster: &cluster, ..Layers::default() };
+        let only_cluster = Layers { cluster: &cluster, derived: self.derived, ..Layers::default() };
         let wanted = |name: &str| names.is_none_or(|names| names.iter().any(|wanted| wanted == name));
         let set = cluster.keys().filter(|name| wanted(name));
         let entry = |name: &String| match broker_key(name) {
@@ -208,14 +231,14 @@ impl<'a> Layers<'a> {
             }
         }
         if options.synonyms {
-            for (name, default) in defaults(key) {
+            for (name, default) in self.defaults(key) {
                 could_apply(name, default, Source::Default);
             }
         }
         let (value, source) = match in_force {
             Some((value, source)) if key.is_throttle => (Some(value), source),
             Some((value, source)) => (Some(key.normalized(&value)), source),
-            None => (key.default.map(str::to_owned), Source::Default),
+            None => (self.default_of(key).map(str::to_owned), Source::Default),
         };
         ConfigEntry {
             name: key.name.to_owned(),
@@ -272,25 +295,14 @@ impl<'a> Layers<'a> {
     /// The value that is described as set for all brokers.
     pub fn for_all_brokers(&self, name: &str) -> Option<&'a str> {
         match self.cluster.get(name) {
-            None if name == MIN_INSYNC => {
-                self.fixed.get(name).map(String::as_str).or(broker::MIN_INSYNC_REPLICAS.definition.default)
-            }
+            None if name == MIN_INSYNC => self
+                .fixed
+                .get(name)
+                .map(String::as_str)
+                .or(self.default_of(broker::MIN_INSYNC_REPLICAS.definition)),
             set => set.map(String::as_str),
         }
     }
-}
-
-/// The defaults that could apply: those of the broker keys that provide the default, else the key's own.
-fn defaults(key: &KeyDef) -> Vec<(&'static str, &'static str)> {
-    let broker = key.synonyms.iter().filter_map(|synonym| {
-        let default = synonym.key.default?;
-        Some((synonym.key.name, default))
-    });
-    let broker: Vec<_> = broker.collect();
-    if broker.is_empty() {
-        return key.default.map(|default| (key.name, default)).into_iter().collect();
-    }
-    broker
 }
 
 /// Converts a broker key's value to the unit of the topic key. A negative value means no limit, which `retention.ms` only knows as -1.

@@ -104,7 +104,7 @@ fn the_strongest_layer_wins_and_units_are_converted() {
     let fixed = map(&[("log.retention.hours", "2"), ("log.retention.minutes", "3")]);
     let none = map(&[]);
     let retention = |resource: &ConfigMap, cluster: &ConfigMap, fixed: &ConfigMap| {
-        TopicConfig::resolve(&Layers { resource, broker: &none, cluster, fixed }).retention_ms
+        TopicConfig::resolve(&Layers { resource, cluster, fixed, ..Layers::default() }).retention_ms
     };
     assert_eq!(retention(&topic, &cluster, &fixed), Some(5));
     assert_eq!(retention(&none, &cluster, &fixed), Some(7));
@@ -113,7 +113,7 @@ fn the_strongest_layer_wins_and_units_are_converted() {
     assert_eq!(retention(&map(&[("retention.ms", "-1")]), &none, &none), None);
     assert_eq!(retention(&none, &none, &map(&[("log.retention.hours", "-1")])), None);
 
-    let layers = Layers { resource: &none, broker: &none, cluster: &cluster, fixed: &fixed };
+    let layers = Layers { resource: &none, cluster: &cluster, fixed: &fixed, ..Layers::default() };
     let entry = layers.entry(topic_key("retention.ms").unwrap(), ALL);
     assert_eq!((entry.value.as_deref(), entry.source), (Some("7"), Source::DynamicDefaultBroker));
     let seen: Vec<_> =

@@ -89,8 +89,8 @@ pub struct TopicConfig {
     pub timestamp_before_max_ms: Option<i64>,
     /// `message.timestamp.after.max.ms`
     pub timestamp_after_max_ms: Option<i64>,
-    /// `min.insync.replicas`
-    pub min_insync_replicas: i32,
+    /// `min.insync.replicas`, if it is set. [`MetadataImage::min_insync`](crate::image::MetadataImage::min_insync) applies the default.
+    pub min_insync_replicas: Option<usize>,
     /// `unclean.leader.election.enable`
     pub unclean_leader_election: bool,
     /// `ottla.durability`
@@ -136,7 +136,7 @@ impl TopicConfig {
             takes_dead_letters: layers.get(DEAD_LETTERS),
             timestamp_before_max_ms: not_endless(layers.get(topic::MESSAGE_TIMESTAMP_BEFORE_MAX_MS)),
             timestamp_after_max_ms: not_endless(layers.get(topic::MESSAGE_TIMESTAMP_AFTER_MAX_MS)),
-            min_insync_replicas: layers.get(topic::MIN_INSYNC_REPLICAS),
+            min_insync_replicas: layers.min_insync_replicas(),
             unclean_leader_election: layers.get(topic::UNCLEAN_LEADER_ELECTION_ENABLE),
             durability: layers.get(topic::OTTLA_DURABILITY),
             schema_validation: SchemaValidation::resolve(layers),

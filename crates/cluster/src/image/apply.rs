@@ -169,6 +169,7 @@ impl MetadataImage {
             id: record.topic_id,
             owner,
             hashed_as_kafka: record.hashed_as_kafka,
+            gains_replicas: record.gains_replicas,
             copy: None,
             round: CopyRound::default(),
             copy_status: CopyStatus::default(),
@@ -247,6 +248,7 @@ impl MetadataImage {
         delta: &mut MetadataDelta,
     ) -> Result<(), ApplyError> {
         let topic = self.topic_mut(record.topic_id)?;
+        topic.gains_replicas &= !record.replicas_reduced;
         let place = usize::try_from(record.partition_id).unwrap_or(usize::MAX);
         let Some(partition) = topic.partitions.get_mut(place).map(Arc::make_mut) else {
             let name = &topic.name;

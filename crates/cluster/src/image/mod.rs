@@ -8,6 +8,7 @@ mod copy;
 mod copy_status;
 mod delta;
 mod record;
+mod replication;
 mod snapshot;
 mod tier;
 mod usage;
@@ -35,6 +36,7 @@ pub use copy::{CopyRound, CopyStage, TopicCopy};
 pub use copy_status::CopyStatus;
 pub use delta::MetadataDelta;
 pub use record::{MetadataRecord, RecordError};
+pub use replication::{DEFAULT_REPLICAS, MinInsync};
 pub use tier::{PartitionTier, Uploaded};
 pub use tier::{retired_tier_record, topic_tier_record};
 pub use usage::{TopicUsage, Usage, copy_bytes, settings_bytes};
@@ -149,6 +151,9 @@ pub struct TopicImage {
     /// For `__consumer_offsets`: whether groups live in the partitions where Kafka puts them, as they do if it was created at
     /// [`KAFKA_HASH_LEVEL`](crate::features::KAFKA_HASH_LEVEL) or above.
     pub hashed_as_kafka: bool,
+    /// True if the topic was created with the default replication factor on fewer than [`DEFAULT_REPLICAS`] brokers, and no client has
+    /// reduced its replicas since. The controller adds replicas to such a topic as brokers join.
+    pub gains_replicas: bool,
     /// `None` unless it has been closed for the copy of another log.
     pub copy: Option<Arc<TopicCopy>>,
     /// How far that copy is complete. Apart from it, since it changes every second and concerns no partition.
@@ -335,6 +340,7 @@ impl MetadataImage {
             broker: self.config(&Resource::Broker(broker)),
             cluster: self.config(&Resource::Brokers),
             fixed,
+            ..Layers::default()
         }
     }
 

@@ -159,6 +159,7 @@ fn topic_record(topic: &TopicImage) -> MetadataRecord {
         topic_id: topic.id,
         owner: topic.owner.as_deref().map(Into::into),
         hashed_as_kafka: topic.hashed_as_kafka,
+        gains_replicas: topic.gains_replicas,
         ..TopicRecord::default()
     };
     record.into()
@@ -275,8 +276,16 @@ mod tests {
     }
 
     fn topic(name: &str, topic_id: Uuid) -> MetadataRecord {
-        let (owner, hashed_as_kafka) = (Some("User:alice".into()), true);
-        TopicRecord { name: name.into(), topic_id, owner, hashed_as_kafka, ..Default::default() }.into()
+        let (owner, hashed_as_kafka, gains_replicas) = (Some("User:alice".into()), true, true);
+        TopicRecord {
+            name: name.into(),
+            topic_id,
+            owner,
+            hashed_as_kafka,
+            gains_replicas,
+            ..Default::default()
+        }
+        .into()
     }
 
     const A: Uuid = Uuid([1; 16]);

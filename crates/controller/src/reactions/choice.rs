@@ -20,7 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cluster::features::{COORDINATOR_FEATURE, HANDOVER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{
-    BrokerCondition, Degradation, DegradationCause, LatencyKind, MetadataImage, PartitionImage, Slowness,
+    BrokerCondition, Degradation, DegradationCause, LatencyKind, MetadataImage, MinInsync, PartitionImage,
+    Slowness,
 };
 use ottla_cluster::limits::DEGRADED_ISR_MIN;
 use ottla_cluster::links::Link;
@@ -141,7 +142,7 @@ struct Candidate<'a> {
 }
 
 /// `min_isr` returns a topic's `min.insync.replicas`.
-pub(crate) fn choose(image: &MetadataImage, facts: &Facts, min_isr: &dyn Fn(&str) -> usize) -> Choice {
+pub(crate) fn choose(image: &MetadataImage, facts: &Facts, min_isr: &dyn Fn(&str) -> MinInsync) -> Choice {
     let model = Model::new(image, facts, min_isr);
     let searching: BTreeSet<BrokerId> =
         facts.searching.keys().filter(|id| model.running.contains(id)).copied().collect();
@@ -205,7 +206,7 @@ pub(super) fn cause_of(id: BrokerId, links: &BTreeSet<Link>) -> Option<Degradati
 }
 
 impl<'a> Model<'a> {
-    fn new(image: &'a MetadataImage, facts: &'a Facts, min_isr: &dyn Fn(&str) -> usize) -> Self {
+    fn new(image: &'a MetadataImage, facts: &'a Facts, min_isr: &dyn Fn(&str) -> MinInsync) -> Self {
         // A handover of the quorum can cut off any broker.
         let is_suspect = |id: &BrokerId| facts.slow.contains(id) || !facts.searching.is_empty();
         let is_broken =
@@ -228,8 +229,9 @@ impl<'a> Model<'a> {
                     .copied()
                     .collect();
                 let absent = members.iter().filter(|id| !it.isr.contains(id)).copied().collect();
-                let min_isr =
-                    it.replication_factor().min(*configured.get_or_insert_with(|| min_isr(&topic.name)));
+                let min_isr = it
+                    .replication_factor()
+                    .min(configured.get_or_insert_with(|| min_isr(&topic.name)).of(it));
                 let eligible = it.eligible.clone();
                 *counts
                     .entry(Layout { replicas, members, absent, eligible, leader: it.leader, min_isr })

@@ -265,6 +265,7 @@ mod alter_partition;
 mod broker_life;
 mod clocks;
 mod conditions;
+mod default_replicas;
 mod elections;
 mod eligible;
 mod handovers;

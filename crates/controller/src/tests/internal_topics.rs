@@ -10,7 +10,7 @@ use super::{Script, topic};
 use crate::{InternalTopicSettings, auto_create_request};
 
 impl Script {
-    fn auto_create(&mut self, name: &str) {
+    pub(super) fn auto_create(&mut self, name: &str) {
         let request = AutoCreateTopicsRequest { names: vec![name.into()], ..Default::default() };
         let response = self.decide(|controller, context| controller.auto_create_topics(&request, context));
         for topic in response.topics {
@@ -32,7 +32,7 @@ fn the_offsets_topic_is_made_with_settings_of_its_own() {
     s.auto_create(OFFSETS_TOPIC);
     s.check("__consumer_offsets NONE\n__consumer_offsets NONE");
     s.show();
-    // Three replicas are configured, but there are only two live brokers.
+    // Three replicas are configured, but there are only two brokers.
     s.check(
         r#"__consumer_offsets [0: 2 of 2,1 isr 2,1 epoch 0; 1: 1 of 1,2 isr 1,2 epoch 0]
         Topic("__consumer_offsets") {"cleanup.policy": "compact", "compression.type": "producer", "ottla.durability": "durable", "segment.bytes": "2000000"}"#,

@@ -130,7 +130,7 @@ fn reconcile_topic(
     let mut settings = settings::topic_settings(view.image, &config);
     host.adjust(&topic.name, &mut settings.log);
     let settings = Arc::new(settings);
-    let min_insync_replicas = usize::try_from(config.min_insync_replicas).unwrap_or(1);
+    let min_insync = view.image.min_insync(config.min_insync_replicas);
     let throttles = TopicThrottles::resolve(view, rates, &topic.name);
     let (mut replicas, mut moved_away) = (host.replicas(topic), Vec::new());
     replicas.resize(topic.partitions.len(), None);
@@ -153,7 +153,7 @@ fn reconcile_topic(
             topic,
             (index, partition),
             settings.clone(),
-            min_insync_replicas,
+            min_insync.of(partition),
             throttling,
         );
         apply(host, replica, spec);

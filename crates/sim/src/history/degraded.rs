@@ -23,8 +23,10 @@ impl History {
         self.check_degraded_brokers(env, image);
         for topic in image.topics() {
             let settings = image.config(&Resource::Topic(topic.name.to_string()));
-            let min_isr = settings.get("min.insync.replicas").and_then(|it| it.parse().ok()).unwrap_or(1);
+            let min_insync =
+                image.min_insync(settings.get("min.insync.replicas").and_then(|it| it.parse().ok()));
             for (number, partition) in topic.partitions() {
+                let min_isr = min_insync.of(partition);
                 if let Some(what) = broken_limit(image, partition, min_isr) {
                     self.violate(env, format!("degraded: {what} in {} {number}: {partition:?}", topic.name));
                 }

@@ -125,7 +125,7 @@ keys! {
     );
     pub const MIN_INSYNC_REPLICAS: Key<i32> = KeyDef::overriding(
         "min.insync.replicas", Topic, &[same(broker::MIN_INSYNC_REPLICAS)],
-        Honoured("Minimum number of replicas in sync. With fewer, writes with acks=all are refused, and no new records are committed."),
+        Honoured("Minimum number of replicas in sync. With fewer, writes with acks=all are refused, and no new records are committed. The default is 1 for a partition with fewer than three replicas."),
     );
     pub const OTTLA_DELETION_PROTECTION: Key<bool> = KeyDef::new(
         "ottla.deletion.protection", Boolean, Some("false"), Topic, Any,

@@ -146,7 +146,7 @@ fn a_replica_on_its_way_to_a_broker_that_is_gone_for_good_goes_to_another() {
 }
 
 /// All replicas of all partitions join the ISR.
-fn catch_up(c: &mut Cluster) {
+pub(super) fn catch_up(c: &mut Cluster) {
     let topics: Vec<_> = c.script.image().topics().cloned().collect();
     for topic in topics {
         for (number, partition) in topic.partitions() {

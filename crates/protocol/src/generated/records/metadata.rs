@@ -344,6 +344,8 @@ pub struct TopicRecord {
     pub owner: Option<Str>,
     /// Ottla only, for `__consumer_offsets`: whether a group is stored in the same partition as in Kafka. (versions 0+, tag 10001)
     pub hashed_as_kafka: bool,
+    /// Ottla only: the topic has the default replication factor, and gets more replicas as brokers join. (versions 0+, tag 10002)
+    pub gains_replicas: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -359,6 +361,7 @@ impl TopicRecord {
             match tag {
                 10000 => out.owner = r.nullable_str(),
                 10001 => out.hashed_as_kafka = r.bool(),
+                10002 => out.gains_replicas = r.bool(),
                 _ => return false,
             }
             true
@@ -381,6 +384,11 @@ impl TopicRecord {
             if self.hashed_as_kafka {
                 w.tag(10001, |w| {
                     w.bool(self.hashed_as_kafka);
+                });
+            }
+            if self.gains_replicas {
+                w.tag(10002, |w| {
+                    w.bool(self.gains_replicas);
                 });
             }
         });
@@ -696,6 +704,8 @@ pub struct PartitionChangeRecord {
     pub successors: Option<Vec<i32>>,
     /// Ottla only: the leader has to hand over even if no successor has all records that it has acknowledged. Ignored if `Successors` is null. (versions 0+, tag 10005)
     pub handover_required: bool,
+    /// Ottla only: a client has asked for fewer replicas, which clears the topic's `GainsReplicas`. (versions 0+, tag 10006)
+    pub replicas_reduced: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -720,6 +730,7 @@ impl Default for PartitionChangeRecord {
             returning_replicas: None,
             successors: None,
             handover_required: false,
+            replicas_reduced: false,
             unknown_tags: Tags::default(),
         }
     }
@@ -749,6 +760,7 @@ impl PartitionChangeRecord {
                 10003 => out.returning_replicas = r.nullable_array(4, Reader::i32),
                 10004 => out.successors = r.nullable_array(4, Reader::i32),
                 10005 => out.handover_required = r.bool(),
+                10006 => out.replicas_reduced = r.bool(),
                 _ => return false,
             }
             true
@@ -845,6 +857,11 @@ impl PartitionChangeRecord {
             if self.handover_required {
                 w.tag(10005, |w| {
                     w.bool(self.handover_required);
+                });
+            }
+            if self.replicas_reduced {
+                w.tag(10006, |w| {
+                    w.bool(self.replicas_reduced);
                 });
             }
         });

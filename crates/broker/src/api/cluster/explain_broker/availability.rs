@@ -80,11 +80,12 @@ fn blocked_writes(
     let standing = state.controller.standing();
     for topic in image.topics() {
         let mut configured = None;
-        let look_up = || effective::topic(&state.config, image, &topic.name).min_insync_replicas;
+        let look_up =
+            || image.min_insync(effective::topic(&state.config, image, &topic.name).min_insync_replicas);
         for (index, partition) in topic.partitions() {
             let may_refuse = partition.isr.len() < partition.replicas.len() || standing != Standing::Trusted;
             if partition.leader.0 == state.config.node_id && may_refuse {
-                let min_isr = usize::try_from(*configured.get_or_insert_with(look_up)).unwrap_or(1);
+                let min_isr = configured.get_or_insert_with(look_up).of(partition);
                 if let Some(reason) = refusal(partition, min_isr, &standing) {
                     add(&topic.name, index, Some(reason), &[], 0);
                 }
