@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use ottla_cluster::config::keys::{broker, topic};
 use ottla_cluster::config::{
     ConfigMap, EMPTY_CONFIG, KeyDef, Layers, SEALED, Scope, TopicConfig, Type, broker_key,
-    concerns_listeners, group_key, group_keys, is_protected, known_at_level, listener_key, topic_key,
+    concerns_listeners, group_key, group_keys, is_protected, known_at_level, listener_key, protections,
+    topic_key,
 };
 use ottla_cluster::features::OTTLA_FEATURE;
 use ottla_cluster::image::{HAD_USERS, MetadataRecord, Resource};
@@ -18,7 +19,6 @@ use ottla_protocol::generated::incremental_alter_configs::{
     IncrementalAlterConfigsResponse,
 };
 use ottla_protocol::generated::records::ConfigRecord;
-use ottla_protocol::settings::protections;
 use ottla_protocol::wire::Str;
 
 use super::quota::{RequestBudget, settings_growth};

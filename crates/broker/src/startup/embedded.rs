@@ -130,10 +130,13 @@ fn ended(thread: JoinHandle<anyhow::Result<()>>) -> Result<(), String> {
 /// Unlike the program, this refuses unknown keys: there may be no log in which to warn of them.
 fn configuration(settings: &[String]) -> anyhow::Result<BrokerConfig> {
     let settings = StaticSettings::gather(None, [], settings)?;
-    for notice in notices::of(&settings) {
+    let notices = notices::of(&settings);
+    if let Some(refusal) = notices::refusal(&notices) {
+        bail!(refusal);
+    }
+    for notice in notices {
         match notice {
-            Notice::Unknown { key, meant: Some(meant), .. }
-            | Notice::MisspelledProtection { key, meant, .. } => {
+            Notice::Unknown { key, meant: Some(meant), .. } => {
                 bail!("the setting {key} is unknown; did you mean {meant}?")
             }
             Notice::Unknown { key, meant: None, .. } => bail!("the setting {key} is unknown"),

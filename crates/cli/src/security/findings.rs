@@ -6,7 +6,6 @@ use std::net::IpAddr;
 use ottla_admin::audit;
 use ottla_client_sdk::{Acl, Permission};
 use ottla_protocol::acl::Hosts;
-use ottla_protocol::settings::protections;
 use serde::Serialize;
 
 /// Something that is open.
@@ -98,21 +97,13 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
             "once certificates contain the host names, set ssl.endpoint.identification.algorithm=https";
         say(Severity::Weak, format!("broker {id}"), what, advice);
     }
-    // Kafka loads these classes.
-    for (key, value) in settings.iter().filter(|_| settings.contains_key(HTTP)) {
-        if let Some(missing) = protections::missing(key, value) {
-            let advice = "protect this by other means, such as access control or quotas, and remove it";
-            say(Severity::Weak, format!("broker {id}"), &format!("{key} has no effect: {missing}"), advice);
-        }
-    }
     let http = value(settings, HTTP);
-    if !http.is_empty() && !is_local(http) {
-        let advice = "restrict access to your monitoring system";
+    if !http.is_empty() && !is_local(http) && value(settings, "authorizer.class.name").is_empty() {
         say(
             Severity::Note,
             format!("broker {id}, http {http}"),
-            "everyone who can connect to it can read the metrics",
-            advice,
+            "everyone who can connect to it can read the names of topics and groups in the metrics",
+            "set authorizer.class.name, or restrict access to your monitoring system",
         );
     }
     found
@@ -434,22 +425,10 @@ mod tests {
     }
 
     #[test]
-    fn a_protection_without_effect_is_found_on_ottla_alone() {
-        let classes = [
-            ("create.topic.policy.class.name", "our.Policy"),
-            ("listener.name.out.plain.sasl.server.callback.handler.class", "our.Ldap"),
-            (
-                "principal.builder.class",
-                "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
-            ),
-            ("metric.reporters", "our.Reporter"),
-        ];
-        let expected = [
-            "Weak, broker 1: create.topic.policy.class.name has no effect: no policy checks new topics",
-            "Weak, broker 1: listener.name.out.plain.sasl.server.callback.handler.class has no effect: this class does not check logins",
-        ];
-        assert_eq!(found(&[&CLOSED[..], &classes].concat()), expected);
-        assert_eq!(found(&[&CLOSED[..1], &classes].concat()), [""; 0]);
+    fn reachable_metrics_are_noted_only_without_an_authorizer() {
+        let reachable = [(HTTP, "0.0.0.0:9095")];
+        assert!(found(&reachable).iter().any(|one| one.contains("in the metrics")));
+        assert_eq!(found(&[&CLOSED[..], &reachable].concat()), [""; 0]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 
 use super::keys::broker;
-use super::{ConfigEntry, ConfigMap, DescribeOptions, Layers, Source};
+use super::{ConfigEntry, ConfigMap, DescribeOptions, Layers, Source, url_secrets};
 use crate::error_text::error_text;
 use crate::image::{MetadataImage, Resource};
 use crate::topic_name::validate_topic_name;
@@ -155,7 +155,7 @@ fn logger((name, level): (String, String)) -> ConfigEntry {
 fn shown(entry: ConfigEntry) -> DescribeConfigsResourceResult {
     DescribeConfigsResourceResult {
         name: entry.name.into(),
-        value: entry.value.map(Into::into),
+        value: entry.value.map(|value| url_secrets::hide(&value).into()),
         read_only: entry.read_only,
         config_source: entry.source.code(),
         is_sensitive: entry.sensitive,
@@ -164,7 +164,7 @@ fn shown(entry: ConfigEntry) -> DescribeConfigsResourceResult {
             .into_iter()
             .map(|synonym| DescribeConfigsSynonym {
                 name: synonym.name.into(),
-                value: synonym.value.map(Into::into),
+                value: synonym.value.map(|value| url_secrets::hide(&value).into()),
                 source: synonym.source.code(),
                 ..Default::default()
             })

@@ -27,6 +27,8 @@ mod value;
 pub mod describe;
 pub mod docs;
 pub mod keys;
+pub mod protections;
+pub mod url_secrets;
 
 pub use crate::replica::Durability;
 pub use definition::{KeyDef, Scope, Source, Status, Synonym, Type};

@@ -63,8 +63,8 @@ fn every_key_of_kafka_is_there_once() {
 }
 
 /// Kafka's keys, an internal one, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens
-/// and 43 of Ottla's own.
-const BROKER_COUNT: usize = 409;
+/// and 44 of Ottla's own.
+const BROKER_COUNT: usize = 410;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {
@@ -250,11 +250,28 @@ fn what_kafka_can_change_is_not_read_only() {
     assert!(!read_only("max.connections"));
 }
 
+#[test]
+fn describe_configs_hides_the_password_in_a_url() {
+    use ottla_protocol::generated::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+
+    let url = "https://ann:geheim@idp/keys";
+    let fixed = map(&[
+        ("sasl.oauthbearer.token.endpoint.url", url),
+        ("listener.name.out.oauthbearer.sasl.oauthbearer.jwks.endpoint.url", url),
+    ]);
+    let (node, image) = (ottla_protocol::ids::BrokerId(1), crate::image::MetadataImage::default());
+    let describer = describe::Describer { node, image: &image, fixed: &fixed, loggers: ConfigMap::new };
+    let asked = DescribeConfigsResource { resource_type: 4, resource_name: "1".into(), ..Default::default() };
+    let request = DescribeConfigsRequest { include_synonyms: true, ..Default::default() };
+    let response = format!("{:?}", describer.describe(&asked, &request));
+    assert!(!response.contains("geheim"));
+    assert_eq!(response.matches("https://[hidden]@idp/keys").count(), 4, "two values and two synonyms");
+}
+
 /// A new key for a class has to be judged, too.
 #[test]
 fn classes_without_effect_are_missing_protections_unless_they_protect_nothing() {
-    let is_found =
-        |key: &KeyDef, value| ottla_protocol::settings::protections::missing(key.name, value).is_some();
+    let is_found = |key: &KeyDef, value| protections::missing(key.name, value).is_some();
     for key in broker_keys() {
         assert!(!is_found(key, key.default.unwrap_or_default()), "{}", key.name);
         assert!(!(key.is_honoured() && is_found(key, "our.Class")), "{}", key.name);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_cluster::acl::{Authorizer, Principal};
+use ottla_cluster::config::Key;
 use ottla_cluster::config::keys::broker::{self, AUTHORIZER_CLASS_NAME, SUPER_USERS};
 
 use super::{ConfigError, Reader};
@@ -34,10 +35,18 @@ pub fn read(r: &Reader<'_>) -> Result<Option<Authorizer>, ConfigError> {
 /// # Errors
 /// A user without a type.
 pub fn super_users(r: &Reader<'_>) -> Result<BTreeSet<Principal>, ConfigError> {
-    let read = Authorizer::parse_super_users(&r.get(SUPER_USERS));
+    principals(r, SUPER_USERS)
+}
+
+/// A setting with principals that are separated by semicolons.
+///
+/// # Errors
+/// A user without a type.
+pub fn principals(r: &Reader<'_>, key: Key<String>) -> Result<BTreeSet<Principal>, ConfigError> {
+    let read = Authorizer::parse_super_users(&r.get(key));
     read.map_err(|part| {
         let advice = "write TYPE:NAME with semicolons between them, such as User:admin;User:broker";
-        r.bad(SUPER_USERS.name, format!("{part:?} is not a principal"), advice)
+        r.bad(key.name, format!("{part:?} is not a principal"), advice)
     })
 }
 

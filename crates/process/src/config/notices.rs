@@ -4,9 +4,8 @@
 use std::ffi::OsString;
 
 use ottla_cluster::config::keys::broker;
-use ottla_cluster::config::{Status, listener_key};
+use ottla_cluster::config::{Status, listener_key, protections};
 use ottla_protocol::sasl::OAUTHBEARER;
-use ottla_protocol::settings::protections;
 use ottla_protocol::text::printable;
 
 use super::error::ConfigError;
@@ -36,6 +35,15 @@ pub enum Notice {
         origin: String,
         /// The right key or variable.
         meant: String,
+    },
+    /// A Java class, or another plugin of Kafka, whose protection would be missing. No process starts with it.
+    UnsupportedPlugin {
+        /// The key.
+        key: String,
+        /// Where it was given.
+        origin: String,
+        /// What would be missing.
+        missing: &'static str,
     },
     /// A key for a listener or provider that no other setting names.
     Unattached {
@@ -121,6 +129,7 @@ impl Notice {
         match self {
             Notice::Unknown { key, .. }
             | Notice::MisspelledProtection { key, .. }
+            | Notice::UnsupportedPlugin { key, .. }
             | Notice::Unattached { key, .. }
             | Notice::Understood { key, .. }
             | Notice::Literal { key, .. }
@@ -170,7 +179,7 @@ impl Notice {
             Notice::Invalid { key, origin, reason } => {
                 tracing::warn!(key, origin, reason, "invalid value is ignored; the default applies");
             }
-            Notice::Unprotected { key, origin } => {
+            Notice::Unprotected { key, origin } | Notice::UnsupportedPlugin { key, origin, .. } => {
                 tracing::warn!(key, origin, "this setting protects nothing: it is unknown or not supported");
             }
             Notice::TokensAmongNodes { key, origin } => {
@@ -206,20 +215,41 @@ const PROTECTION: [&str; 6] = [
     "delegation.token.",
 ];
 
-/// Keys without which a node runs, but lets in more than it should. Without the other keys of security it lets in less, or does not start.
-const RESTRICTIONS: [&str; 11] = [
+/// Keys without which a node runs, but lets in more than it should. So do the keys of all trust stores. Without the other keys of security it
+/// lets in less, or does not start.
+const RESTRICTIONS: [&str; 19] = [
     broker::AUTHORIZER_CLASS_NAME.name,
     broker::CONNECTIONS_MAX_REAUTH_MS.name,
+    broker::INTER_BROKER_LISTENER_NAME.name,
     broker::LISTENER_SECURITY_PROTOCOL_MAP.name,
+    broker::LISTENERS.name,
+    broker::OTTLA_AUDIT_TOPIC_ENABLE.name,
     broker::OTTLA_CONSOLE_ENABLE.name,
+    broker::OTTLA_CONSOLE_HTTP_LISTENER.name,
     broker::OTTLA_CONSOLE_READ_ONLY.name,
     broker::OTTLA_OAUTHBEARER_GROUPS_CLAIM_NAME.name,
+    broker::OTTLA_REGISTRY_SECURITY_LISTENER.name,
+    broker::SASL_KERBEROS_PRINCIPAL_TO_LOCAL_RULES.name,
+    broker::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS.name,
+    broker::SASL_OAUTHBEARER_SUB_CLAIM_NAME.name,
+    broker::SECURITY_INTER_BROKER_PROTOCOL.name,
     broker::SSL_CIPHER_SUITES.name,
     broker::SSL_CLIENT_AUTH.name,
     broker::SSL_ENABLED_PROTOCOLS.name,
-    ALLOWED_PATHS,
-    ALLOWLIST,
+    broker::SSL_PRINCIPAL_MAPPING_RULES.name,
 ];
+
+/// Keys that are restrictions only with the prefix of a listener, which would otherwise use the value for all listeners.
+const LISTENER_RESTRICTIONS: [&str; 5] = [
+    broker::SASL_ENABLED_MECHANISMS.name,
+    broker::SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name,
+    broker::SASL_OAUTHBEARER_EXPECTED_ISSUER.name,
+    broker::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name,
+    broker::SSL_ENDPOINT_IDENTIFICATION_ALGORITHM.name,
+];
+
+/// The end of the key whose options name the trust store for an identity provider.
+const PROVIDER_TRUST: &str = ".oauthbearer.sasl.jaas.config";
 
 /// All notices about these settings.
 pub fn of(settings: &StaticSettings) -> Vec<Notice> {
@@ -228,13 +258,15 @@ pub fn of(settings: &StaticSettings) -> Vec<Notice> {
     let mut unused = Vec::new();
     for (name, setting) in settings.iter() {
         let (key, origin) = (name.to_owned(), setting.source.to_string());
-        let is_protection = PROTECTION.iter().any(|prefix| name.starts_with(prefix))
-            || protections::missing(name, &setting.value).is_some();
+        let is_protection = PROTECTION.iter().any(|prefix| name.starts_with(prefix));
+        let missing = protections::missing(name, &setting.value);
         let is_of_nodes = settings
             .items(broker::CONTROLLER_LISTENER_NAMES.name)
             .any(|listener| name == scoped(listener, broker::SASL_ENABLED_MECHANISMS.name));
         if is_of_nodes && setting.value.contains(OAUTHBEARER) {
             notices.push(Notice::TokensAmongNodes { key, origin });
+        } else if let Some(missing) = missing.filter(|_| names.contains(name)) {
+            notices.push(Notice::UnsupportedPlugin { key, origin, missing });
         } else if names.contains(name) {
             let changes = registered(name).filter(|known| known.default != Some(setting.value.as_str()));
             let changes = changes.filter(|known| !oauth::is_built_in(known.name, &setting.value));
@@ -248,7 +280,7 @@ pub fn of(settings: &StaticSettings) -> Vec<Notice> {
         } else if matches!(&setting.source, Source::Environment(variable) if is_provided(settings, variable))
         {
             // The variable is there for its placeholder.
-        } else if let Some(meant) = names.meant(name) {
+        } else if let Some(meant) = names.meant(name).or_else(|| names.missing_trust_store(settings, name)) {
             notices.push(misspelled(settings, key, &setting.value, &setting.source, &meant));
         } else if listener_key(name).is_some() {
             notices.push(Notice::Unattached { key, origin, list: broker::LISTENERS.name });
@@ -295,19 +327,39 @@ fn is_provided(settings: &StaticSettings, variable: &str) -> bool {
 
 /// The notice about a `key` with this `value` that resembles `meant`.
 fn misspelled(settings: &StaticSettings, key: String, value: &str, source: &Source, meant: &str) -> Notice {
-    let default = registered(meant).and_then(|known| known.default);
-    let is_in_effect = settings.get(meant).is_some_and(|set| set.value == value);
-    let restricts =
-        RESTRICTIONS.iter().any(|it| meant.ends_with(it)) && !value.is_empty() && Some(value) != default;
+    let is_refused = restricts(meant, value) && effective(settings, meant) != Some(value);
     let meant = match source {
         Source::Environment(variable) => spelling::variable(meant, variable),
         Source::File { .. } | Source::Override | Source::RunTime | Source::Default => meant.to_owned(),
     };
     let origin = source.to_string();
-    match restricts && !is_in_effect {
+    match is_refused {
         true => Notice::MisspelledProtection { key, origin, meant },
         false => Notice::Unknown { key, origin, meant: Some(meant) },
     }
+}
+
+/// Whether a node can be more open without this setting than with it.
+fn restricts(name: &str, value: &str) -> bool {
+    let is_listed = match registered(name) {
+        Some(key) => {
+            RESTRICTIONS.contains(&key.name)
+                || key.name.contains("ssl.truststore.")
+                || key.name != name && LISTENER_RESTRICTIONS.contains(&key.name)
+                || name.ends_with(PROVIDER_TRUST) && value.contains("ssl.truststore.")
+        }
+        None => [ALLOWED_PATHS, ALLOWLIST].iter().any(|it| name.ends_with(it)),
+    };
+    is_listed && !value.is_empty() || protections::missing(name, value).is_some()
+}
+
+/// The value that applies for `name`: its own, that for all listeners, or the default.
+fn effective<'a>(settings: &'a StaticSettings, name: &str) -> Option<&'a str> {
+    let key = registered(name);
+    // A listener with SASL does not inherit this key.
+    let inherited = key.filter(|key| key.name != broker::SSL_CLIENT_AUTH.name);
+    let set = settings.get(name).or_else(|| settings.get(inherited?.name));
+    set.map(|set| set.value.as_str()).or_else(|| key?.default)
 }
 
 /// Why no process may start with settings that have these notices. A warning would be overlooked, since everything seems to work.
@@ -317,6 +369,13 @@ pub fn refusal(notices: &[Notice]) -> Option<String> {
         Notice::MisspelledProtection { key, origin, meant } => {
             let text = format!(
                 "{key} ({origin}) is unknown and would protect nothing; did you mean {meant}? Correct it, or leave it out"
+            );
+            Some(printable(&text).into_owned())
+        }
+        Notice::UnsupportedPlugin { key, origin, missing } => {
+            let text = format!(
+                "{key} ({origin}) would have no effect, because Ottla cannot load Java classes: {missing}. Remove the setting to run \
+                 without this protection"
             );
             Some(printable(&text).into_owned())
         }

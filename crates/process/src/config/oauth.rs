@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ottla_cluster::config::keys::broker::{self, SASL_OAUTHBEARER_JWKS_ENDPOINT_URL};
-use ottla_cluster::config::{Key, KeyDef, Value};
+use ottla_cluster::config::{Key, KeyDef, Value, broker_key};
 use ottla_transport::http::Endpoint;
 use ottla_transport::tls::TlsOptions;
 
@@ -12,6 +12,7 @@ use super::claim_path;
 use super::error::ConfigError;
 use super::reader::{Reader, scoped};
 use super::sasl::{Mechanism, jaas_key, login_options};
+use super::spelling::resembles_trust_store;
 
 /// Settings that name Java classes, with those of Kafka's that verify tokens as Ottla does.
 const CLASSES: [(&KeyDef, &[&str]); 2] = [
@@ -185,6 +186,12 @@ impl Scoped<'_> {
             let key = jaas_key(self.listener, Mechanism::OAuthBearer);
             self.r.bad(&key, format!("{}: {}", error.key, error.reason), error.advice)
         })?;
+        let is_misspelled = |option: &&String| broker_key(option).is_none() && resembles_trust_store(option);
+        if let Some(option) = options.keys().find(is_misspelled).filter(|_| tls.trust.is_none()) {
+            let key = jaas_key(self.listener, Mechanism::OAuthBearer);
+            let reason = format!("the option {option} is unknown, so the system's CAs would be trusted");
+            return Err(self.r.bad(&key, reason, "write ssl.truststore.location"));
+        }
         endpoint.trust = tls.trust;
         endpoint.connect_max =
             self.timeout(broker::SASL_LOGIN_CONNECT_TIMEOUT_MS)?.unwrap_or(endpoint.connect_max);
@@ -245,6 +252,7 @@ mod tests {
             ("oauthbearer.expected.issuer= ", "sasl.oauthbearer.allow.unverified.issuer"),
             ("oauthbearer.expected.audience= , ", "sasl.oauthbearer.allow.unverified.audience"),
             ("oauthbearer.clock.skew.seconds=soon", "not a valid value"),
+            ("jaas.config=M required ssl.truststore.locaton=\"/ca\";", "ssl.truststore.locaton is unknown"),
             ("server.callback.handler.class=our.Handler", "cannot load Java classes"),
             ("oauthbearer.jwt.validator.class=our.Validator", "cannot load Java classes"),
         ] {

@@ -1,6 +1,8 @@
 //! Reads settings with the registry's types and defaults. All settings are validated first, so that reading cannot fail.
 
-use ottla_cluster::config::{ConfigMap, Key, KeyDef, Scope, Type, Value, broker_key, listener_key};
+use ottla_cluster::config::{
+    ConfigMap, Key, KeyDef, Scope, Type, Value, broker_key, listener_key, url_secrets,
+};
 
 use super::error::{BadValue, ConfigError};
 use super::providers::has_placeholder;
@@ -89,7 +91,9 @@ pub(super) fn bad(settings: &StaticSettings, name: &str, reason: String, advice:
         }
     };
     let is_hidden = key.map_or_else(|| has_placeholder(&value), |key| key.sensitive);
-    let value = if is_hidden { "[hidden]".to_owned() } else { value };
+    let without_secrets = url_secrets::hide(&value);
+    let [reason, advice] = [reason, advice].map(|text| text.replace(&value, &without_secrets));
+    let value = if is_hidden { "[hidden]".to_owned() } else { without_secrets };
     ConfigError::BadValue(Box::new(BadValue { key: name.to_owned(), value, origin, reason, advice }))
 }
 

@@ -7,7 +7,7 @@ use ottla_cluster::config::{KeyDef, broker_key, broker_keys, listener_key, topic
 use ottla_protocol::settings::typed::{distance, letters, misspelling};
 
 use super::providers;
-use super::reader::scoped;
+use super::reader::{registered, scoped};
 use super::sources::StaticSettings;
 
 const MECHANISMS: [&str; 5] = ["plain", "scram-sha-256", "scram-sha-512", "gssapi", "oauthbearer"];
@@ -58,6 +58,20 @@ impl Names {
         }
     }
 
+    /// The key of the trust store that an unknown name, such as `ssl.truststore.file`, seems to stand for, unless that store is set. On a
+    /// node without TLS, such a name is probably a variable for some client.
+    pub(super) fn missing_trust_store(&self, settings: &StaticSettings, name: &str) -> Option<String> {
+        let listeners = self.listeners.iter().map(|listener| scoped(listener, ""));
+        let prefix = listeners
+            .chain([String::new()])
+            .find(|prefix| name.strip_prefix(prefix.as_str()).is_some_and(resembles_trust_store))?;
+        let [location, certificates] = [broker::SSL_TRUSTSTORE_LOCATION, broker::SSL_TRUSTSTORE_CERTIFICATES]
+            .map(|key| format!("{prefix}{}", key.name));
+        let has_tls = settings.iter().any(|(key, _)| key.contains("ssl.keystore."));
+        let is_set = settings.get(&location).or(settings.get(&certificates)).is_some();
+        (has_tls && !is_set).then_some(location)
+    }
+
     /// The closest name that differs in case, in separators, in a prefix of variables, or in a letter or two.
     pub(super) fn with_similar_letters(&self, name: &str) -> Option<String> {
         let written = letters(name);
@@ -69,16 +83,20 @@ impl Names {
         known.filter_map(|known| Some((distance(&known)?, known))).min().map(|(_, known)| known)
     }
 
-    /// The only name that has these words in any order, and at most one more. A word too many, as in `zookeeper.ssl.cipher.suites`, usually
-    /// belongs to another program's key.
+    /// The only name that has these words in any order, and at most one more; of several, the only one with an effect. A word too many, as
+    /// in `zookeeper.ssl.cipher.suites`, usually belongs to another program's key.
     fn with_same_words(&self, name: &str) -> Option<String> {
         let written: Vec<&str> = name.split('.').collect();
-        let mut similar = self.all(self.listeners_for(name)).filter(|known| {
+        let similar = self.all(self.listeners_for(name)).filter(|known| {
             let mut known: Vec<&str> = known.split('.').collect();
             let mut take = |word| known.iter().position(|it| it == word).map(|at| known.swap_remove(at));
             written.len() > 1 && written.iter().all(|word| take(word).is_some()) && known.len() <= 1
         });
-        similar.next().filter(|_| similar.next().is_none())
+        let mut similar: Vec<String> = similar.collect();
+        if similar.len() > 1 {
+            similar.retain(|known| registered(known).is_none_or(KeyDef::is_honoured));
+        }
+        similar.pop().filter(|_| similar.is_empty())
     }
 
     /// For a name that ends with the right key. Names of listeners resemble each other (INTERNAL and EXTERNAL, SSL and SASL, NET1 and
@@ -112,6 +130,16 @@ impl Names {
         };
         broker_keys().into_iter().flat_map(names).chain(self.of_providers.clone())
     }
+}
+
+/// Whether an unknown key, without the prefix of a listener, seems to name trusted certificates. `ssl.ca.*` are the keys of librdkafka.
+pub(super) fn resembles_trust_store(key: &str) -> bool {
+    const STORE: &str = "truststore";
+    let written = letters(key);
+    let rest = written.strip_prefix("ssl").unwrap_or(&written);
+    // Missing or extra letters move the end of the word.
+    let is_similar = |length| distance(&rest.chars().take(length).collect::<String>(), STORE) <= 2;
+    key.starts_with("ssl.ca.") || (STORE.len() - 2..=STORE.len() + 2).any(is_similar)
 }
 
 /// Whether these [letters] can be a misspelling of a name that begins with `listener.name.`. Each of its two mistakes can count twice

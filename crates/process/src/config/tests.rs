@@ -36,14 +36,58 @@ fn odd_settings_are_noticed() {
 }
 
 #[test]
-fn classes_that_would_protect_something_get_a_warning() {
-    for key in ["create.topic.policy.class.name", "alter.config.policy.class.name", "principal.builder.class"]
-    {
-        let unprotected = Notice::Unprotected { key: key.to_owned(), origin: "--override".to_owned() };
-        assert_eq!(notices_of(&format!("{key}=our.Class")), [unprotected]);
+fn classes_that_would_protect_something_prevent_the_start() {
+    for key in [
+        "create.topic.policy.class.name",
+        "create.topic.policy.class",
+        "alter.config.policy.class.name",
+        "principal.builder.class",
+        "listener.name.ssl.ssl.engine.factory.class",
+        "listener.name.sasl_ssl.plain.sasl.server.callback.handler.class",
+    ] {
+        let refusal = notices::refusal(&notices_of(&format!("{key}=our.Class")));
+        assert!(refusal.is_some_and(|text| text.starts_with(key)), "{key}");
     }
-    let usual = "ssl.trustmanager.algorithm";
-    assert_eq!(notices_of(&format!("{usual}=SunX509")), [Notice::NotUsed { keys: vec![usual.to_owned()] }]);
+    for harmless in [
+        "create.topic.policy.class.name=",
+        "principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
+        "ssl.trustmanager.algorithm=SunX509",
+        "ssl.secure.random.implementation=SHA1PRNG",
+        "metric.reporters=our.Reporter",
+        "listener.name.absent.principal.builder.class=our.Class",
+    ] {
+        assert_eq!(notices::refusal(&notices_of(harmless)), None);
+    }
+}
+
+#[test]
+fn a_misspelled_security_setting_is_refused_unless_it_would_change_nothing() {
+    for (file, is_refused) in [
+        ("ssl.truststore.filename=ca", true),
+        ("ssl.trustore.path=/ca", true),
+        ("ssl.ca.location=/ca", true),
+        ("ssl.truststore.filename=ca\nssl.truststore.location=/ca", false),
+        ("zookeeper.ssl.truststore.location=/ca", false),
+        ("confluent.metrics.reporter.ssl.truststore.location=/ca", false),
+        ("listener.name.ssl.ssl.truststore.file=/a\nssl.truststore.location=/b", true),
+        ("listener.name.ssl.ssl.truststore.locaton=/a\nssl.truststore.location=/b", true),
+        ("listener.name.ssl.ssl.truststore.locaton=/a\nssl.truststore.location=/a", false),
+        ("listener.name.sasl.ssl.sasl.enabled.mechanisms=PLAIN\nsasl.enabled.mechanisms=PLAIN,GSSAPI", true),
+        ("listener.name.sasl.ssl.sasl.enabled.mechanisms=PLAIN\nsasl.enabled.mechanisms=PLAIN", false),
+        ("listener.name.sasl.ssl.ssl.client.auth=required\nssl.client.auth=required", true),
+    ] {
+        let notices = notices_of(&format!("ssl.keystore.location=/keys\n{file}"));
+        assert_eq!(notices::refusal(&notices).is_some(), is_refused, "{file}");
+    }
+    assert_eq!(notices::refusal(&notices_of("ssl.ca.location=/ca")), None, "the node has no TLS");
+}
+
+#[test]
+fn an_error_hides_the_password_in_a_url() {
+    let (key, url) = ("ottla.remote.storage", "s3://ann:geheim@bucket");
+    let settings = StaticSettings::gather(None, [], &[format!("{key}={url}")]).unwrap();
+    let text = Reader::new(&settings).unwrap().bad(key, format!("{url} is invalid"), "advice").to_string();
+    assert!(text.contains("s3://[hidden]@bucket") && !text.contains("geheim"), "{text}");
 }
 
 #[test]
@@ -133,7 +177,7 @@ fn logins_are_noticed_only_where_they_do_nothing() {
     let unprotected =
         |key: &str| Notice::Unprotected { key: key.to_owned(), origin: "--override".to_owned() };
     assert_eq!(notices_of("listener.name.ssl.ssl.keystore.location=/x\nssl.keystore.type=PEM"), []);
-    let key = "listener.name.ssl.ssl.engine.factory.class";
+    let key = "listener.name.sasl_ssl.sasl.login.class";
     assert_eq!(notices_of(&format!("{key}=/x")), [unprotected(key)]);
 }
 

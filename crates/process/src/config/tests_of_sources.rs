@@ -257,6 +257,12 @@ fn a_near_miss_gets_the_right_spelling_and_that_of_a_protection_is_refused() {
         ("ssl.client.atuh=none", "ssl.client.auth"),
         ("ssl.client.atuh=required", "refused: ssl.client.auth"),
         ("authoriser.class.name=A", "refused: authorizer.class.name"),
+        ("listener=SSL://:9092", "refused: listeners"),
+        ("advertised.listener=SSL://db1:9092", "advertised.listeners"),
+        ("ssl.truststore.locaton=/ca", "refused: ssl.truststore.location"),
+        ("ottla.console.ssl.truststore.locaton=/ca", "refused: ottla.console.ssl.truststore.location"),
+        ("ssl.principal.mapping.rule=RULE:(.*)/a/", "refused: ssl.principal.mapping.rules"),
+        ("sasl.oauthbearer.sub.claim=email", "refused: sasl.oauthbearer.sub.claim.name"),
         ("authorizer.class=A", "refused: authorizer.class.name"),
         (
             "listener.name.INTERNAL.ssl.client.auth=required",

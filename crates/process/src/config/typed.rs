@@ -13,8 +13,9 @@ use super::reader::registered;
 use super::sources::{Setting, StaticSettings};
 
 /// Keys in whose values a blank and `#` may be meant: `User:CN=Gate #2` must not become another user.
-const FREE_TEXT: [&str; 4] = [
+const FREE_TEXT: [&str; 5] = [
     broker::BROKER_RACK.name,
+    broker::OTTLA_METRICS_PRINCIPALS.name,
     broker::OTTLA_NODE_PRINCIPALS.name,
     broker::SSL_PRINCIPAL_MAPPING_RULES.name,
     broker::SUPER_USERS.name,

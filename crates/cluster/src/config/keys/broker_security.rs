@@ -36,6 +36,10 @@ keys! {
         KeyDef::new("delegation.token.max.lifetime.ms", Long, Some("604800000"), ReadOnly, Any, TOKENS);
     pub const DELEGATION_TOKEN_SECRET_KEY: Key<Option<String>> =
         KeyDef::new("delegation.token.secret.key", Password, None, ReadOnly, Any, TOKENS).sensitive();
+    pub const OTTLA_METRICS_PRINCIPALS: Key<String> = KeyDef::new(
+        "ottla.metrics.principals", Text, Some(""), ReadOnly, Any,
+        Honoured("Principals that may read all of /metrics without the Describe permission on the cluster, separated by semicolons: User:prometheus. It grants nothing else. With an authorizer, a scraper that does not authenticate gets no series that name topics or groups."),
+    );
     pub const OTTLA_NODE_PRINCIPALS: Key<String> = KeyDef::new(
         "ottla.node.principals", Text, Some(""), ReadOnly, Any,
         Honoured("Principals that count as nodes besides this node's own, on controller listeners and the inter-broker listener, separated by semicolons: User:old;User:new. It allows changing the nodes' PLAIN user or certificate subject by rolling restarts. With an authorizer, add them to super.users too. Whoever can authenticate as one of them controls the cluster."),

@@ -1,8 +1,8 @@
-//! Broker keys by which Kafka loads Java code that protects a cluster, and which have no effect in Ottla. A node warns of them at its start
-//! and refuses them at run time, and `ottla security check` finds them.
+//! Broker keys by which Kafka loads Java code that protects a cluster, and which have no effect in Ottla. A node does not start with
+//! one, and the controller refuses them at run time.
 
 /// Each key, and what is missing without its effect.
-const KEYS: [(&str, &str); 11] = [
+const KEYS: [(&str, &str); 10] = [
     ("alter.config.policy.class.name", "no policy checks changes of settings"),
     ("client.quota.callback.class", "the quotas of this class do not apply"),
     ("create.topic.policy.class.name", "no policy checks new topics"),
@@ -12,7 +12,6 @@ const KEYS: [(&str, &str); 11] = [
     ("security.providers", "the cryptography of these providers is not used"),
     ("ssl.engine.factory.class", "this class does not set up TLS"),
     ("ssl.provider", "the TLS of this provider is not used"),
-    ("ssl.secure.random.implementation", "this source of random numbers is not used"),
     ("ssl.trustmanager.algorithm", "this algorithm does not check certificates"),
 ];
 
