@@ -16,7 +16,7 @@ pub mod transactions;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use std::time::Duration;
 use console::ConsoleConfig;
 use first_users::FirstUser;
 use groups::GroupsConfig;
-use ottla_cluster::acl::Authorizer;
+use ottla_cluster::acl::{Authorizer, Principal};
 use ottla_cluster::config::ConfigMap;
 use ottla_cluster::config::keys::broker;
 use ottla_cluster::timeouts::METADATA_AGE_MAX;
@@ -80,6 +80,8 @@ pub struct BrokerConfig {
     pub nodes: NodesConfig,
     /// The access rules; `None` if everybody may do everything.
     pub authorizer: Option<Authorizer>,
+    /// `ottla.metrics.principals`
+    pub metrics_principals: BTreeSet<Principal>,
     /// `ottla.first.users`
     pub first_users: Vec<FirstUser>,
     /// `ottla.create.topics`
@@ -216,6 +218,7 @@ impl BrokerConfig {
             quorum,
             rack: r.get(broker::BROKER_RACK),
             authorizer: authorizer::read(&r)?,
+            metrics_principals: authorizer::principals(&r, broker::OTTLA_METRICS_PRINCIPALS)?,
             first_users: first_users::read(&r)?,
             create_topics: create_topics::read(&r)?,
             sasl,

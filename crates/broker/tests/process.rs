@@ -74,9 +74,14 @@ impl BrokerProcess {
     }
 
     fn get(&self, path: &str) -> (u16, String) {
+        self.get_with(path, "")
+    }
+
+    fn get_with(&self, path: &str, headers: &str) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.http).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n")
+            .unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
@@ -264,6 +269,27 @@ async fn the_authorizer_has_its_effect_however_the_file_was_saved() {
     }
 }
 
+#[test]
+fn with_an_authorizer_the_metrics_name_topics_only_to_a_scraper_that_authenticates() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = [
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+        "ottla.first.users=SCRAM-SHA-256=[name=ann,password=x]",
+        "ottla.metrics.principals=User:ann",
+        "ottla.create.topics=merger:1:1",
+    ];
+    let running = BrokerProcess::start(directory.path(), &settings.map(|it| ["--override", it]).concat());
+    let end = Instant::now() + DEADLINE;
+    // The credentials are ann:x.
+    while !running.get_with("/metrics", "Authorization: Basic YW5uOng=\r\n").1.contains("merger") {
+        assert!(Instant::now() < end, "the scraper does not get the topic's name");
+    }
+    let (status, totals) = running.get("/metrics");
+    assert!(status == 200 && totals.contains("\nottla_partitions 1\n"), "{totals}");
+    assert!(!totals.contains("merger"), "{totals}");
+}
+
 #[tokio::test]
 async fn a_setting_without_effect_gets_a_warning_when_it_is_set_and_at_each_start() {
     let directory = tempfile::tempdir().unwrap();
@@ -296,9 +322,13 @@ async fn a_setting_without_effect_gets_a_warning_when_it_is_set_and_at_each_star
 }
 
 #[test]
-fn a_misspelled_protection_and_a_placeholder_without_a_value_stop_the_start() {
+fn a_protection_without_effect_and_a_placeholder_without_a_value_stop_the_start() {
     for (setting, expected) in [
         ("authorizer.classname=A", "would protect nothing; did you mean authorizer.class.name?"),
+        (
+            "create.topic.policy.class.name=our.Policy",
+            "cannot load Java classes: no policy checks new topics",
+        ),
         ("ssl.key.password=${env:KEY}", "ssl.key.password=[hidden] (--override): it has a placeholder"),
     ] {
         let directory = tempfile::tempdir().unwrap();

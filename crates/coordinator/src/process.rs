@@ -151,6 +151,8 @@ async fn run(config: CoordinatorConfig, started: Instant) -> anyhow::Result<()> 
             let metrics = metrics.clone();
             Arc::new(move || exposition::text(&metrics))
         },
+        // No series of a coordinator has a name. It cannot authenticate scrapers, so it must not get one.
+        hides_names: true,
     };
     let http = http::start(config.http_listener.clone(), content)?;
     if let Some(http) = &http {

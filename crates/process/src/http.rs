@@ -2,6 +2,7 @@
 //! `/metrics`. Runs on the control runtime, so that it responds while disks hang.
 
 mod mount;
+mod scrapers;
 mod scrapes;
 
 use std::io;
@@ -13,7 +14,8 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
@@ -28,9 +30,11 @@ use tokio_util::io::ReaderStream;
 
 use crate::config::HttpListener;
 use crate::health::{Health, SERVER, SLOW_AFTER, STUCK_AFTER};
-use crate::metrics::Format;
+use crate::metrics::{Format, without_names};
 use mount::Mounts;
 pub use mount::on_own_thread;
+use scrapers::ScraperCheck;
+pub use scrapers::{Scraper, ScraperRefusal};
 use scrapes::ScrapeResponses;
 
 /// Clients that hold connections cannot keep a supervisor's probes out, since the oldest connection makes room for a new one.
@@ -50,6 +54,7 @@ pub struct HttpServer {
     scheme: &'static str,
     task: JoinHandle<()>,
     mounts: Arc<Mounts>,
+    scrapers: Arc<ScraperCheck>,
 }
 
 /// Why the listener cannot start.
@@ -81,6 +86,8 @@ pub struct Content {
     pub is_disk_stalled: Arc<AtomicBool>,
     /// Creates the text of `/metrics` in OpenMetrics format, on a thread that may block.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
+    /// Whether series with names are only for the scrapers that [`HttpServer::check_scrapers`] admits.
+    pub hides_names: bool,
 }
 
 impl std::fmt::Debug for Content {
@@ -94,6 +101,7 @@ struct Shared {
     content: Content,
     /// Allows only one scrape at a time, so that a source that hangs does not block more and more threads.
     scraping: Arc<Mutex<ScrapeResponses>>,
+    scrapers: Arc<ScraperCheck>,
 }
 
 /// Starts the listener on the current runtime. Returns `None` if it is switched off, or if the default address is in use (with a warning).
@@ -114,14 +122,15 @@ pub fn start(listener: HttpListener, content: Content) -> Result<Option<HttpServ
         }
     };
     let address = bound.local_addr().map_err(|error| StartError::Bind { address, error })?;
-    let shared = Shared { content, scraping: Arc::default() };
+    let scrapers = Arc::new(ScraperCheck::default());
+    let shared = Shared { content, scraping: Arc::default(), scrapers: scrapers.clone() };
     let mounts = Arc::new(Mounts::default());
     let routes = routes(shared).fallback_service(any(mount::answer).with_state::<()>(mounts.clone()));
     let scheme = if tls.is_some() { "https" } else { "http" };
     let task = tokio::spawn(
         HttpAcceptor::new(bound, LIMITS).tls(tls.map(HttpTls::allow_local_plaintext)).serve(routes),
     );
-    Ok(Some(HttpServer { address, scheme, task, mounts }))
+    Ok(Some(HttpServer { address, scheme, task, mounts, scrapers }))
 }
 
 /// Reads the certificate of an HTTP listener.
@@ -159,6 +168,14 @@ impl HttpServer {
     /// `ConnectInfo<SocketAddr>`.
     pub fn mount(&self, path: &'static str, routes: Router) {
         self.mounts.add(path, routes);
+    }
+
+    /// From now on `check` decides about requests for `/metrics` with credentials, if the content [hides names](Content::hides_names).
+    pub fn check_scrapers<F>(&self, check: impl Fn(Scraper) -> F + Send + Sync + 'static)
+    where
+        F: Future<Output = Result<(), ScraperRefusal>> + Send + 'static,
+    {
+        self.scrapers.set(move |scraper| Box::pin(check(scraper)));
     }
 
     /// Closes the listener and its connections.
@@ -234,15 +251,21 @@ async fn unless_stuck(health: &Health, limit: Duration, answer: String) -> (Stat
     }
 }
 
-async fn metrics(State(shared): State<Shared>, headers: HeaderMap) -> Response {
-    let accepted = headers.get_all(header::ACCEPT).iter();
+async fn metrics(State(shared): State<Shared>, request: Parts) -> Response {
+    let shows_names = !shared.content.hides_names
+        || match shared.scrapers.admits(&request).await {
+            Ok(is_admitted) => is_admitted,
+            Err(refusal) => return refusal.into_response(),
+        };
+    let accepted = request.headers.get_all(header::ACCEPT).iter();
     let format = Format::wanted(accepted.filter_map(|value| value.to_str().ok()));
     let Ok(mut texts) = timeout(SCRAPE_WAIT_MAX, shared.scraping.lock_owned()).await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "another scrape is in progress\n").into_response();
     };
     // On a blocking thread: the sizes of logs may have to wait for a partition's lock.
     let told = tokio::task::spawn_blocking(move || {
-        let text = format.write((shared.content.metrics)());
+        let all = (shared.content.metrics)();
+        let text = format.write(if shows_names { all } else { without_names(&all) });
         (text.len().to_string(), texts.add(text))
     });
     match told.await {
@@ -269,6 +292,7 @@ mod tests {
             health: Arc::default(),
             is_disk_stalled: Arc::default(),
             metrics: Arc::new(metrics),
+            hides_names: false,
         }
     }
 

@@ -3,6 +3,7 @@
 mod format;
 pub mod instruments;
 mod links;
+mod names;
 mod process;
 mod space;
 
@@ -11,6 +12,7 @@ use std::fmt::Error;
 pub use format::Format;
 pub use instruments::{Counter, LatencyHistogram};
 pub use links::NodeLinks;
+pub use names::{hidden_series, without_names};
 use ottla_protocol::text::escaped;
 use ottla_transport::tls;
 use prometheus_client::collector::Collector;

@@ -38,6 +38,7 @@ pub fn render() -> String {
 Every process serves `/metrics` on its [HTTP listener](../operate/monitoring.md#health-checks): as OpenMetrics if the client requests that, as Prometheus
 does, otherwise in Prometheus' classic text format. `deploy/monitoring` has [alerts](alerts.md) and a Grafana dashboard.
 
+* With an authorizer, series with the label `topic` or `group` are only for [a scraper that authenticates](../secure/metrics.md).
 * `ottla_cluster_*` describe the whole cluster, and every broker that has joined it reports them: use their `max`.
 * Metrics of led partitions (those that a broker leads) and of groups differ between brokers: use their `sum`.
 * A group's lag is `ottla_partition_high_watermark` minus `ottla_group_committed_offset`, which different brokers may report. `alerts.yaml`

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ottla_process::metrics::{
-    build, certificates, counter, gauge, gauges, histogram, label, log_dirs, signed,
+    build, certificates, counter, gauge, gauges, hidden_series, histogram, label, log_dirs, signed,
 };
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use prometheus_client::collector::Collector;
@@ -39,6 +39,7 @@ impl Collector for BrokerCollector {
         let e = &mut encoder;
         build(e)?;
         certificates(e)?;
+        hidden_series(e)?;
         let help = "1 while the keytab or the OAuth key set at `source` cannot be loaded; otherwise absent";
         let unusable = look(&self.0.unusable_keys).into_iter().map(|source| (source, 1));
         gauges(e, "sasl_keys_unusable", help, "source", unusable)?;
@@ -482,6 +483,13 @@ mod tests {
             assert!(text.lines().any(|found| found == line), "{line} is missing in\n{text}");
         }
         assert_eq!(text.matches("# EOF").count(), 1);
+        let is_named = |line: &&str| line.contains("{topic=") || line.contains("{group=");
+        let totals: Vec<&str> = text.lines().filter(|line| !is_named(line)).collect();
+        assert_eq!(
+            ottla_process::metrics::without_names(&text).trim_end(),
+            totals.join("\n").replace("ottla_hidden_series 0", "ottla_hidden_series 5"),
+            "only names are hidden; a new label that is not a name has to be listed as open"
+        );
         assert_eq!(lines_of(&text, "process_resident_memory_bytes").len(), 1, "{text}");
     }
 

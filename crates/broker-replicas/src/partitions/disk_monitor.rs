@@ -5,6 +5,7 @@
 //! As in Kafka, the broker stops when the metadata's directory or all log directories have failed.
 //! [`super::hanging_disks`] reacts to a directory that hangs.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -119,13 +120,23 @@ fn take_offline(partitions: &Partitions) {
 
 /// Reports faults to health. Returns whether any of them needs an operator. Never waits for a disk.
 pub(super) fn tell(partitions: &Partitions, handle: &CoordinatorHandle, shell: &Shell) -> bool {
-    let mut faults = Vec::from_iter(partitions.observer.hang().into_iter().chain(handle.disk_hang()));
+    // Health checks need no authentication, and the cause of a fault may name a partition.
+    let hides_names = partitions.config.authorizer.is_some();
+    let hang = partitions.observer.hang().map(|hang| match hides_names {
+        true => "a log directory hangs: see the broker's log".to_owned(),
+        false => hang,
+    });
+    let mut faults = Vec::from_iter(hang.into_iter().chain(handle.disk_hang()));
+    let offline_fault = |path: &Path, why: &str| {
+        let why = if hides_names { "see the broker's log" } else { why };
+        format!("log directory {} is offline: {why}", path.display())
+    };
     let offline: Vec<_> = partitions.logs.offline().collect();
     for (_, path, why) in &offline {
-        faults.push(format!("log directory {} is offline: {why}", path.display()));
+        faults.push(offline_fault(path, why));
     }
     for absent in partitions.logs.absent() {
-        faults.push(format!("log directory {} is offline: {}", absent.path.display(), absent.why));
+        faults.push(offline_fault(&absent.path, &absent.why));
     }
     for path in partitions.logs.full() {
         faults.push(format!("log directory {} has no space left", path.display()));

@@ -101,7 +101,6 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    #[cfg(test)]
     pub(crate) fn state(&self) -> &Arc<State> {
         &self.state
     }

@@ -28,4 +28,5 @@ pub(crate) mod mending;
 pub(crate) mod metrics_sources;
 pub(crate) mod options;
 pub(crate) mod process;
+pub(crate) mod scrapers;
 pub(crate) mod wanted_topics;

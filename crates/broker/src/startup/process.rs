@@ -32,7 +32,7 @@ use tokio::time::timeout;
 use crate::limits::FATAL_STOP_MAX;
 use crate::startup::broker::Broker;
 use crate::startup::options::{Command, Options};
-use crate::startup::{cgroup, console, faults, mending};
+use crate::startup::{cgroup, console, faults, mending, scrapers};
 
 /// After polling this many tasks, a worker thread checks for I/O events. Where clients keep every thread busy, all other connections wait
 /// until then.
@@ -138,6 +138,7 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
         health: shell.health.clone(),
         is_disk_stalled: shell.is_disk_stalled.clone(),
         metrics: Arc::new(move || exposition::text(&metrics)),
+        hides_names: config.authorizer.is_some(),
     };
     let http = http::start(config.http_listener.clone(), content)?;
     if let Some(http) = &http {
@@ -153,6 +154,7 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
             None => console::mount(&config, http.as_ref(), broker.addresses()),
         }
         if let Some(http) = &http {
+            scrapers::connect(http, broker.state());
             faults::http::mount(http, broker.fault_control(main.handle()));
         }
         tracing::info!(took_ms = started.elapsed().as_millis(), "ready");

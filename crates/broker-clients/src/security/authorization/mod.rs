@@ -134,11 +134,17 @@ impl Authorization {
         })
     }
 
-    /// Whether a client that has no connection of Kafka's protocol has the right Alter on the cluster. A denial is logged.
+    /// Whether a client that has no connection of Kafka's protocol has a permission on the cluster. A denial is logged.
     #[must_use]
-    pub fn may_alter_cluster(&self, client: &ClientIdentity, api: ApiKey, image: &MetadataImage) -> bool {
+    pub fn may_on_cluster(
+        &self,
+        client: &ClientIdentity,
+        operation: Operation,
+        api: ApiKey,
+        image: &MetadataImage,
+    ) -> bool {
         let Some(rules) = &self.rules else { return true };
-        let (operation, kind) = (Operation::Alter, ResourceType::Cluster);
+        let kind = ResourceType::Cluster;
         let may = rules.allows(image.acls(), &client.requester(), operation, kind, CLUSTER_NAME);
         if !may {
             self.audit.denied(client, api, &Denied::new(operation, kind, CLUSTER_NAME));

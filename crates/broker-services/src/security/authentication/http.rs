@@ -99,11 +99,46 @@ impl Authentication {
         image: &MetadataImage,
         turns: &WorkQueue,
     ) -> Result<ClientIdentity, HttpRefusal> {
+        self.log_in_with(self.listener(connection), (connection, session), header, image, turns).await
+    }
+
+    /// The identity of a scraper of metrics, which belongs to no listener. It may be a PLAIN user of any listener, or any SCRAM user, so
+    /// that clusters with only certificates or Kerberos can have one. If listeners differ in a password or in their identity provider,
+    /// `preferred` decides. Only that one contributes the passwords of nodes, since other listeners may be on a private network.
+    pub async fn log_in_scraper(
+        &self,
+        connection: &ConnectionInfo,
+        preferred: &str,
+        header: &str,
+        image: &MetadataImage,
+        turns: &WorkQueue,
+    ) -> Result<ClientIdentity, HttpRefusal> {
+        let listeners = self.listeners.read().expect("no code panics while it holds the listeners").clone();
+        let mut listeners = Vec::from_iter(listeners);
+        listeners.sort_by_key(|(name, _)| name == preferred);
+        let mechanisms = SaslMechanism::ALL.map(Mechanism::Password).into();
+        let mut all = SaslListener { mechanisms, ..SaslListener::default() };
+        for (name, listener) in listeners {
+            let users = listener.plain_users.clone().into_iter();
+            all.plain_users.extend(users.filter(|(user, _)| name == preferred || !self.is_reserved(user)));
+            all.oauth = listener.oauth.clone().or(all.oauth);
+        }
+        let session = HttpSession::default();
+        self.log_in_with(Some(Arc::new(all)), (connection, &session), Some(header), image, turns).await
+    }
+
+    async fn log_in_with(
+        &self,
+        listener: Option<Arc<SaslListener>>,
+        (connection, session): (&ConnectionInfo, &HttpSession),
+        header: Option<&str>,
+        image: &MetadataImage,
+        turns: &WorkQueue,
+    ) -> Result<ClientIdentity, HttpRefusal> {
         // Many clients send credentials only after a challenge, so a request without them is not audited.
         let (scheme, secret) = header.ok_or(HttpRefusal::Missing)?.split_once(' ').unwrap_or_default();
         // The previous request on this connection may have had other credentials.
         connection.set_unmapped_name(None);
-        let listener = self.listener(connection);
         let user = if scheme.eq_ignore_ascii_case("Basic") {
             let credentials = basic(secret.trim())
                 .ok_or_else(|| self.refuse(connection, None, BASIC, HttpRefusal::Password))?;

@@ -18,6 +18,7 @@ use ottla_broker_clients::observations::recent::cut;
 use ottla_broker_records::api::state::State;
 use ottla_broker_services::security::authentication::{HttpRefusal, HttpSession};
 use ottla_broker_services::security::stale_metadata;
+use ottla_cluster::acl::Operation;
 use ottla_console::guard::{self, Policy, Rejection};
 use ottla_process::audit::ClientIdentity;
 use ottla_process::http::HttpServer;
@@ -134,7 +135,12 @@ impl Server {
         if stale_metadata::refuses_http(&state.config, &state.controller, &connection, &client) {
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, stale_metadata::REFUSAL));
         }
-        if !state.authorization.may_alter_cluster(&client, ApiKey::ManageFaults, &state.image()) {
+        if !state.authorization.may_on_cluster(
+            &client,
+            Operation::Alter,
+            ApiKey::ManageFaults,
+            &state.image(),
+        ) {
             return Err(Refusal::new(
                 StatusCode::FORBIDDEN,
                 client.explain_denial("faults need the right Alter on the cluster".to_owned()),

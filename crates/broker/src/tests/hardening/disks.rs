@@ -84,6 +84,19 @@ async fn a_failed_sync_takes_its_directory_offline_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn with_an_authorizer_the_health_check_does_not_name_the_topic_that_has_failed() {
+    let broker = super::rights::started(&TWO_DIRS).await;
+    assert_eq!(broker.create("merger", 1, &[]).await, NONE);
+    assert_eq!(broker.produce("merger", batch(1), -1).await, (NONE, 0));
+    broker.files.fail(fault(Operation::Sync, "merger-0/00000000000000000000.log", ErrorKind::Other));
+    assert_eq!(broker.produce("merger", batch(1), -1).await.0, code(KafkaStorageError));
+    let offline = format!("{} is offline", place(&broker.files, "merger-0"));
+    until("the report", || async { broker.health().contains(&offline) }).await;
+    assert!(!broker.health().contains("merger"), "{}", broker.health());
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_broker_stops_when_its_only_directory_fails() {
     let files = FaultyFiles::new();
     let broker = TestBroker::start(&files).await;

@@ -19,7 +19,7 @@ use super::{audit, errors};
 
 pub struct Provider {
     keys: NamedTempFile,
-    signer: Signer,
+    pub signer: Signer,
 }
 
 impl Provider {

@@ -36,6 +36,7 @@ mod revocation;
 mod rights;
 mod rights_matrix;
 mod schema_validation;
+mod scrapers;
 mod share_fetch;
 mod share_state;
 mod slow_disks;
