@@ -1,10 +1,9 @@
 # Prometheus and Grafana beside compose.yaml, if images can be pulled:
 #   docker compose --project-name ottla --file deploy/compose.yaml --file deploy/monitoring.yaml \
 #     up --detach --no-deps prometheus grafana
-# With secure.yaml, Prometheus can only scrape the cluster if it was started with OTTLA_HTTP_LISTENER=0.0.0.0:9095. Then
-# everybody in its network can read the names of topics and groups without a login. Prometheus is at
-# http://127.0.0.1:9090, Grafana at http://127.0.0.1:3000 with the dashboard "Ottla". `make cluster-delete` removes
-# both, and the cluster, with all data.
+# For the cluster of secure.yaml, add --file deploy/monitoring-secure.yaml. Prometheus is at http://127.0.0.1:9090,
+# Grafana at http://127.0.0.1:3000 with the dashboard "Ottla". `make cluster-delete` removes both, and the cluster, with
+# all data.
 services:
   prometheus:
     image: prom/prometheus:v3.5.0

@@ -8,13 +8,17 @@ x-environment:
     KAFKA_SSL_KEYSTORE_LOCATION: /certificates/node.pem
     KAFKA_SSL_TRUSTSTORE_LOCATION: /certificates/ca.pem
     KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:SSL,HOST:SASL_SSL,CONTROLLER:SSL
-    # /metrics contains names of topics and groups, and requires no login. So only the container itself can reach it,
-    # for its health check. monitoring.yaml needs OTTLA_HTTP_LISTENER=0.0.0.0:9095, which opens it to the containers'
-    # network.
-    KAFKA_OTTLA_HTTP_LISTENER: ${OTTLA_HTTP_LISTENER:-127.0.0.1:9095}
   broker: &broker
     KAFKA_LISTENER_NAME_INTERNAL_SSL_CLIENT_AUTH: required
-    KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
+    KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512,PLAIN
+    # The login of monitoring-secure.yaml, which may only read the metrics. scripts/certificates generates its password.
+    KAFKA_OTTLA_HTTP_LISTENER: https://0.0.0.0:9095
+    KAFKA_OTTLA_METRICS_PRINCIPALS: User:prometheus
+    KAFKA_LISTENER_NAME_HOST_PLAIN_SASL_JAAS_CONFIG: >-
+      org.apache.kafka.common.security.plain.PlainLoginModule required
+      user_prometheus="$${dir:/certificates:prometheus-password}";
+    KAFKA_CONFIG_PROVIDERS: dir
+    KAFKA_CONFIG_PROVIDERS_DIR_CLASS: org.apache.kafka.common.config.provider.DirectoryConfigProvider
     # Connections with an old password end within an hour.
     KAFKA_CONNECTIONS_MAX_REAUTH_MS: "3600000"
     KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer

@@ -272,6 +272,20 @@ tests:
           - exp_labels: {severity: warning, instance: b1}
             exp_annotations: {summary: "partitions of b1 that fill the disk because an open transaction blocks their uploads: 2"}
 
+  - name: a broker gives only totals for longer than its start takes
+    interval: 1m
+    input_series:
+      - {series: 'ottla_hidden_series{instance="b1"}', values: "12x15"}
+      - {series: 'ottla_hidden_series{instance="b2"}', values: "12 12 0x13"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: OttlaScraperNotAuthenticated}
+      - eval_time: 12m
+        alertname: OttlaScraperNotAuthenticated
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations:
+              summary: "b1 reports no metrics of topics and groups, because Prometheus does not authenticate"
+
   - name: keys cannot be loaded for more than a moment
     interval: 1m
     input_series:

@@ -323,6 +323,14 @@ groups:
           summary: "{{ $labels.instance }} cannot load the keys from {{ $labels.source }}"
           description: "A node cannot reload its keys. Any previous keys stay in use, but after a restart it would fail to start or to authenticate clients."
           runbook: docs/secure/authentication.md#keys-that-cannot-be-loaded
+      - alert: OttlaScraperNotAuthenticated
+        expr: ottla_hidden_series > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports no metrics of topics and groups, because Prometheus does not authenticate"
+          description: "A broker with ACLs gives Prometheus only totals. Until it authenticates, the alerts about single topics and groups, such as consumer lag, cannot fire."
+          runbook: docs/secure/metrics.md
       - alert: OttlaAuditEventsLost
         # A loss in a crash is counted before the first scrape of the new process, where increase() can miss it.
         expr: >-

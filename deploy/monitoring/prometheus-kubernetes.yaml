@@ -1,6 +1,6 @@
 # Scrapes the pods of deploy/kubernetes, for a Prometheus that may list pods. The alerts identify Ottla's processes by a
 # job name that begins with `ottla`. So a general job for all pods is not enough, and beside this one it would count
-# everything twice.
+# everything twice. With ACLs, the brokers need a job of their own with credentials: see docs/secure/metrics.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -6,7 +6,7 @@ from functools import partial
 
 from namespace import run
 
-HOSTS = ("ottla-broker", "*.ottla-broker", "*.ottla-coordinator", "ottla-registry")
+HOSTS = ("ottla-broker", "*.ottla-broker", "*.ottla-coordinator", "ottla-registry", "ottla-console")
 request = partial(run, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
 
 

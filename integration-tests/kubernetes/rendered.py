@@ -1,5 +1,6 @@
 """What the chart renders, without a cluster. scripts/check/deploy runs this."""
 
+import base64
 import json
 import unittest
 from typing import Any
@@ -14,6 +15,9 @@ AUTH = {"auth": {"secretName": "users", "superUsers": ["admin"]}}
 SIGN_ON = yaml.safe_load((EXAMPLES / "console.yaml").read_text())
 TLS = {"tls": {"secretName": "tls"}}
 INGRESS = {"url": "https://tools.example.com/", "ingress": {"enabled": True}}
+ANONYMOUS = {"enabled": True, "allowAnonymous": True}
+UNENCRYPTED = {"enabled": True, "allowUnencrypted": True}
+MONITORING = {"monitoring": {"enabled": True}}
 PROXY = {"brokers": {"extraContainers": [{"name": "proxy", "image": "proxy"}]}}
 USER = {"name": "a", "passwordEnv": "A"}
 DIGEST = "sha256:" + "a" * 64
@@ -130,7 +134,14 @@ REFUSED = [
     (console(ingress={"enabled": True}), "console.url is missing"),
     (console(**INGRESS | {"url": "https://192.0.2.1/"}), "not an IP address"),
     (console(**INGRESS | {"url": "http://localhost.example.com/"}) | AUTH, "no passwords over plain HTTP"),
-    (console(**INGRESS) | AUTH, "console.trustedProxies is missing"),
+    (console(**INGRESS), "give everybody who reaches it access"),
+    (console(**INGRESS, trustedProxies=["10.0.0.0/8"]) | AUTH | TLS, "console.tls.secretName is missing"),
+    (SIGN_ON | {"console": SIGN_ON["console"] | {"tls": {}}}, "console.tls.secretName is missing"),
+    (console(**INGRESS | {"ingress": UNENCRYPTED}) | AUTH, "console.trustedProxies is missing"),
+    ({"external": {"enabled": True}}, "give everybody who can connect full access"),
+    ({"external": {"enabled": True}} | TLS, "give everybody who can connect full access"),
+    ({"monitoring": {"user": "ottla-node"}} | AUTH, "ottla-node is only for the nodes"),
+    (MONITORING | {"settings": {"authorizer.class.name": "a"}}, "monitoring.secretName is missing"),
     (console(proxyPort=4180), "requires a proxy in brokers.extraContainers"),
     (console(proxyPort=8080) | PROXY, "one of the broker's own ports"),
     (console(proxyPort=4180, **TLS) | PROXY, "configure TLS there"),
@@ -157,15 +168,15 @@ WARNED = [
     ({"image": {"mirror": {"digest": DIGEST}}}, "image.mirror.digest has no effect"),
     ({"external": {"type": "LoadBalancer"}}, "external.type has no effect without external.enabled"),
     ({"external": {"annotations": {"a": "b"}}}, "external.annotations has no effect"),
-    ({"external": EVERYTHING["external"] | {"nodePort": 31000}}, "external.nodePort has no effect"),
-    ({"external": {"enabled": True, "nodePort": 32765}}, "outside of 30000 to 32767"),
+    ({"external": EVERYTHING["external"] | {"nodePort": 31000}} | AUTH, "external.nodePort has no effect"),
+    ({"external": ANONYMOUS | {"nodePort": 32765}}, "outside of 30000 to 32767"),
     ({"monitoring": {"labels": {"a": "b"}}}, "monitoring.labels has no effect"),
     ({"monitoring": {"enabled": True, "alerts": False, "manualUrl": "https://a"}}, "without monitoring.alerts"),
     ({"monitoring": {"dashboard": {"namespace": "a"}}}, "without monitoring.dashboard.enabled"),
     ({"console": {"readOnly": True}}, "console.readOnly has no effect without console.enabled"),
     ({"console": {"ingress": {"enabled": True}}}, "console.ingress.enabled has no effect without console.enabled"),
     (console(ingress={"className": "a"}), "without console.ingress.enabled"),
-    (console(**INGRESS), "gives everybody who reaches it access"),
+    ({"monitoring": {"user": "a"}}, "monitoring.user has no effect without auth.secretName"),
     (policy(enabled=False, clients=[{"podSelector": {}}]), "without networkPolicy.enabled"),
     (policy(external=[{"podSelector": {}}]), "networkPolicy.external has no effect"),
     (SIGN_ON | policy(), "networkPolicy.console is empty"),
@@ -239,13 +250,16 @@ class Chart(unittest.TestCase):
         for values in (
             EVERYTHING,
             SIGN_ON,
+            console(**INGRESS | {"ingress": UNENCRYPTED}, trustedProxies=["10.0.0.0/8"]) | AUTH,
+            {"external": {"enabled": True}, "tls": {"secretName": "tls", "clientCertificates": True}},
+            {"monitoring": {"user": "a"}} | AUTH,
             {"disruptionBudget": {"enabled": False}, "brokers": {"resources": resources}},
         ):
             self.assertNotIn("annotations", render(values)[0]["metadata"])
 
     def test_ipv6_addresses_are_advertised_in_brackets(self):
         for host, told in ("", "[$(HOST_IP)]"), ("fd00::1", "[fd00::1]"), ("[fd00::1]", "[fd00::1]"), ("a", "a"):
-            values = {"external": {"enabled": True, "host": host}}
+            values = {"external": ANONYMOUS | {"host": host}}
             self.assertIn(f",EXTERNAL://{told}:", setting(values, "advertised.listeners"))
 
     def test_openshift_assigns_the_ids_that_the_user_has_not_chosen(self):
@@ -446,6 +460,41 @@ class Chart(unittest.TestCase):
         values = DEDICATED | {"tls": {"secretName": "tls", "nodeSubjects": ["CN=a,O=x", "CN=b"]}}
         self.assertEqual(settings(values, "ottla.node.principals"), ["User:CN=a,O=x;User:CN=b"] * 2)
 
+    def test_prometheus_authenticates_to_the_brokers_as_a_user_without_other_permissions(self) -> None:
+        values = DEDICATED | MONITORING | AUTH
+        [monitor], [secret] = render(values, "ServiceMonitor"), render(values, "Secret")
+        brokers, coordinators = monitor["spec"]["endpoints"]
+        self.assertEqual(base64.b64decode(secret["data"]["username"]), b"prometheus")
+        self.assertEqual(
+            brokers["basicAuth"],
+            {
+                "username": {"name": secret["metadata"]["name"], "key": "username"},
+                "password": {"name": "users", "key": "prometheus"},
+            },
+        )
+        self.assertNotIn("basicAuth", coordinators)
+        self.assertEqual(settings(values, "ottla.metrics.principals"), ["User:prometheus", None])
+        self.assertIn("user_prometheus=", setting(values, "listener.name.clients.plain.sasl.jaas.config"))
+        self.assertIn({"key": "prometheus", "path": "prometheus"}, pods(values)[0]["volumes"][0]["secret"]["items"])
+        self.assertNotIn("prometheus", setting(values, "super.users"))
+        self.assertEqual(pods(MONITORING), pods({}))
+
+    def test_the_password_of_prometheus_is_encrypted_in_a_cluster_with_tls(self) -> None:
+        for more, secret, name in [
+            (MONITORING | AUTH, "tls", "broker"),
+            (MONITORING | AUTH | console(tls={"secretName": "own"}), "own", "console"),
+            ({"monitoring": {"enabled": True, "secretName": "scram"}}, "tls", "broker"),
+        ]:
+            values = DEDICATED | TLS | more
+            endpoint = render(values, "ServiceMonitor")[0]["spec"]["endpoints"][0]
+            self.assertEqual(endpoint["scheme"], "https")
+            self.assertEqual(endpoint["tlsConfig"]["ca"]["secret"], {"name": secret, "key": "ca.crt"})
+            self.assertRegex(endpoint["tlsConfig"]["serverName"], rf"^shop-{name}\.[^.]+\.svc$")
+            self.assertEqual(settings(values, "ottla.http.listener"), ["https://0.0.0.0:9095", None])
+            for probe in "startupProbe", "livenessProbe", "readinessProbe":
+                schemes = [pod["containers"][0][probe]["httpGet"].get("scheme") for pod in pods(values)]
+                self.assertEqual(schemes, ["HTTPS", None])
+
     def test_each_alert_links_to_its_runbook(self):
         def annotations(url):
             [rules] = render({"monitoring": {"enabled": True, "manualUrl": url}}, "PrometheusRule")
@@ -520,7 +569,7 @@ class Chart(unittest.TestCase):
 
     def test_the_ingress_has_the_host_and_path_of_the_url(self) -> None:
         for url, path in ("https://A.example", "/"), ("https://a.example:8443/b/c/", "/b/c"):
-            [ingress] = render(console(url=url, ingress={"enabled": True, "tlsSecretName": "s"}), "Ingress")
+            [ingress] = render(console(url=url, ingress=ANONYMOUS | {"tlsSecretName": "s"}), "Ingress")
             [rule] = ingress["spec"]["rules"]
             self.assertEqual((rule["host"], rule["http"]["paths"][0]["path"]), ("a.example", path))
             self.assertEqual(ingress["spec"]["tls"], [{"hosts": ["a.example"], "secretName": "s"}])
@@ -528,7 +577,7 @@ class Chart(unittest.TestCase):
     def test_a_visitor_stays_with_one_ready_broker(self) -> None:
         nginx = "nginx.ingress.kubernetes.io/"
         own = {nginx + "session-cookie-name": "own", "haproxy-ingress.github.io/affinity": ""}
-        values = console(url=INGRESS["url"], ingress={"enabled": True, "annotations": own})
+        values = console(url=INGRESS["url"], ingress=ANONYMOUS | {"annotations": own})
         [_, service], [ingress] = render(values, "Service"), render(values, "Ingress")
         self.assertEqual(service["spec"]["sessionAffinity"], "ClientIP")
         self.assertNotIn("publishNotReadyAddresses", service["spec"])
@@ -557,7 +606,8 @@ class Chart(unittest.TestCase):
         self.assertEqual(peers(policy(**lists)), {port: lists[name] for port, name in ports.items()})
 
     def test_the_ingress_and_the_network_policy_restart_no_pod(self) -> None:
-        self.assertEqual(pods(SIGN_ON), pods(sign_on() | policy(enabled=False)))
+        without = {"console": SIGN_ON["console"] | {"ingress": {}}}
+        self.assertEqual(pods(SIGN_ON), pods(SIGN_ON | without | policy(enabled=False)))
 
     def test_extra_containers_follow_that_of_the_node(self) -> None:
         first = [{"name": "first", "image": "a"}]
@@ -585,7 +635,7 @@ class Chart(unittest.TestCase):
             "auth": AUTH["auth"] | {"nodeUsers": None},
             "mirror": None,
             "tables": None,
-            "monitoring": {"manualUrl": None, "dashboard": None},
+            "monitoring": dict.fromkeys(["manualUrl", "dashboard", "user", "secretName"]),
             "brokers": {"initContainers": None, "extraContainers": None},
             "console": None,
             "networkPolicy": None,

@@ -46,11 +46,11 @@ def test_the_rules_are_all_alerts_and_the_monitor_scrapes_each_pod_once(namespac
         if "alert" in rule
     ]
     assert alerts == re.findall(r"alert: (\w+)", (DEPLOY / "monitoring/alerts.yaml").read_text())
-    [endpoint] = objects["ServiceMonitor", "ottla-metrics"]["endpoints"]
     scraped = [
         name
+        for endpoint in objects["ServiceMonitor", "ottla-metrics"]["endpoints"]
         for (kind, name), spec in objects.items()
-        if kind == "Service"
+        if kind == "Service" and spec["selector"]["app.kubernetes.io/component"] == endpoint["relabelings"][0]["regex"]
         for port in spec["ports"]
         if port["name"] == endpoint["port"]
     ]

@@ -37,7 +37,7 @@ with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
     yaml.safe_dump(cases | {"rule_files": [str(MONITORING / "alerts.yaml")]}, file)
     file.flush()
     promtool("test", "rules", file.name)
-for name in ("prometheus.yaml", "prometheus-kubernetes.yaml"):
+for name in ("prometheus.yaml", "prometheus-secure.yaml", "prometheus-kubernetes.yaml"):
     config = yaml.safe_load((MONITORING / name).read_text())
     # By default Prometheus scrapes once a minute, and rates over one minute would be empty.
     if config["global"]["scrape_interval"] != "15s":

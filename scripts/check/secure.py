@@ -1,5 +1,5 @@
-"""Checks that the nodes of deploy/secure.yaml answer nobody without a login or a certificate, neither on their listeners nor over HTTP, and
-that each of them notices when its certificate is renewed."""
+"""Checks that the nodes of deploy/secure.yaml answer nobody without a login or a certificate, that Prometheus authenticates to the brokers over
+TLS, and that each node notices when its certificate is renewed."""
 import pathlib
 import sys
 
@@ -7,14 +7,19 @@ import yaml
 
 ROOT = pathlib.Path(__file__).parents[2]
 services = {file: yaml.safe_load((ROOT / "deploy" / file).read_text())["services"] for file in ("compose.yaml", "secure.yaml")}
+jobs = yaml.safe_load((ROOT / "deploy/monitoring/prometheus-secure.yaml").read_text())["scrape_configs"]
+scraped = {target.partition(":")[0]: job for job in jobs for target in job["static_configs"][0]["targets"]}
 
 for name, service in services["compose.yaml"].items():
     environment = service["environment"] | services["secure.yaml"].get(name, {}).get("environment", {})
-    # Without this setting the images listen on all addresses.
-    http = environment.get("KAFKA_OTTLA_HTTP_LISTENER", "0.0.0.0:9095")
-    # A value that is set from outside is the operator's decision.
-    if not http.removeprefix("${OTTLA_HTTP_LISTENER:-").startswith("127.0.0.1:"):
-        sys.exit(f"deploy/secure.yaml: {name} serves /metrics to everybody, at {http}")
+    if "KAFKA_AUTHORIZER_CLASS_NAME" in environment:
+        job = scraped[name]
+        if job["scheme"] != "https" or not environment["KAFKA_OTTLA_HTTP_LISTENER"].startswith("https://"):
+            sys.exit(f"deploy/secure.yaml: Prometheus would send its password to {name} unencrypted")
+        if environment["KAFKA_OTTLA_METRICS_PRINCIPALS"] != "User:" + job["basic_auth"]["username"]:
+            sys.exit(f"deploy/secure.yaml: {name} does not admit the user of Prometheus")
+    elif name.startswith("broker"):
+        sys.exit(f"deploy/secure.yaml: {name} has no authorizer, so its metrics name topics to everybody")
     protocols = environment["KAFKA_LISTENER_SECURITY_PROTOCOL_MAP"].split(",")
     if any("PLAINTEXT" in protocol for protocol in protocols):
         sys.exit(f"deploy/secure.yaml: {name} has a listener in the clear: {protocols}")

@@ -116,7 +116,10 @@ minReadySeconds: 30
 
 # For clients outside of Kubernetes: a Service for each broker, and one to bootstrap. `{id}` stands for the node id, or for `bootstrap`.
 external:
+  # It requires auth or tls.clientCertificates.
   enabled: false
+  # Allows it without them. Everybody who can connect then has full access.
+  allowAnonymous: false
   # NodePort or LoadBalancer.
   type: NodePort
   # The name under which clients reach a broker, such as kafka-{id}.example.com. Empty, with NodePort: the address of its machine.
@@ -175,6 +178,7 @@ console:
     caSecretName: ""
   tls:
     # A Secret with tls.key and tls.crt, which may be that of the nodes. With it, the console's port uses HTTPS.
+    # An Ingress requires it, so that passwords are encrypted up to the brokers.
     secretName: ""
   # The port of a proxy in brokers.extraContainers, such as oauth2-proxy. The Service then leads to that port, and the console listens
   # only on 127.0.0.1:8080 and trusts the proxy.
@@ -188,6 +192,10 @@ console:
     className: ""
     # A Secret with the certificate for the host in url. Empty: the controller's default, or that of a load balancer before it.
     tlsSecretName: ""
+    # Allows an Ingress without auth, such as one that authenticates visitors itself. Everybody who passes it has full access.
+    allowAnonymous: false
+    # Allows an Ingress without console.tls, such as in a service mesh that encrypts the traffic between pods.
+    allowUnencrypted: false
     annotations: {}
 
 # Restricts who may connect to the nodes, besides the pods of this release. See docs/secure/kubernetes.md.
@@ -280,6 +288,11 @@ tables:
 monitoring:
   # A ServiceMonitor and a PrometheusRule, for the Prometheus Operator.
   enabled: false
+  # With auth, the brokers name topics and groups only to this user, who needs no ACL. With tls, their port 9095 then uses HTTPS.
+  # The password is in the Secret of auth, under the user's name. Empty: prometheus if `enabled` is true, otherwise nobody.
+  user: ""
+  # Another Secret with that password, for a SCRAM user that you create, as in a cluster with only client certificates.
+  secretName: ""
   # They cover all clusters that one Prometheus scrapes, so turn them off in further releases.
   alerts: true
   # By which your Prometheus selects the ServiceMonitor and the PrometheusRule.

@@ -12,12 +12,14 @@ console:
   enabled: true
   url: https://tools.example.com/kafka/
   oidc: {issuerUrl: "https://idp.example.com", clientId: console, secretName: ottla-oidc}
-  ingress: {enabled: true, className: traefik, tlsSecretName: tools-tls}
+  # The nodes' certificate also needs the name ottla-console.NAMESPACE.svc.
+  tls: {secretName: ottla-tls}
+  ingress: {enabled: true, className: haproxy, tlsSecretName: tools-tls}
 networkPolicy:
   enabled: true
   clients:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}
   console:
-    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: traefik}}
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: haproxy-controller}}
   metrics:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}

@@ -16,6 +16,8 @@ schemaRegistry: {enabled: true}
 tieredStorage: {url: "s3://example/ottla", region: eu-central-1, secretName: ottla-bucket}
 monitoring:
   enabled: true
+  # Its password is in ottla-users.
+  user: prometheus
   labels: {release: prometheus}
   manualUrl: https://git.example.com/ottla/blob/main/docs
   dashboard: {enabled: true}

@@ -123,6 +123,10 @@ listener.name.{{ $listener }}.oauthbearer.sasl.jaas.config: >-
 {{- fail "console.url must have a host name for the Ingress, not an IP address" }}
 {{- else if and .Values.auth.secretName (not $isPrivate) }}
 {{- fail "console.url must begin with https://, since the console accepts no passwords over plain HTTP" }}
+{{- else if not (or .Values.auth.secretName $own.proxyPort $own.ingress.allowAnonymous) }}
+{{- fail "console.ingress would give everybody who reaches it access to all records: set auth.secretName, or console.ingress.allowAnonymous if the Ingress authenticates visitors" }}
+{{- else if and .Values.auth.secretName (not (or $own.tls.secretName $own.proxyPort $own.ingress.allowUnencrypted)) }}
+{{- fail "console.tls.secretName is missing: without it, the Ingress controller sends passwords and session cookies to the brokers unencrypted; set console.ingress.allowUnencrypted only if that network is encrypted by other means" }}
 {{- else if and .Values.auth.secretName (not (or $own.oidc.issuerUrl $own.tls.secretName (contains "OTTLA_CONSOLE_TRUSTED_PROXIES" $variables))) }}
 {{- fail "console.trustedProxies is missing: the console accepts passwords through the Ingress only from the controller's addresses" }}
 {{- end }}

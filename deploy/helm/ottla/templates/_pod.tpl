@@ -66,18 +66,19 @@ spec:
         {{- if and $broker (include "ottla.hasConsole" .) }}
         - {name: console, containerPort: 8080}
         {{- end }}
+      {{- $scheme := and $broker (include "ottla.hasHttps" .) | empty | ternary "" ", scheme: HTTPS" }}
       startupProbe:
-        httpGet: {path: /healthz, port: http}
+        httpGet: {path: /healthz, port: http{{ $scheme }}}
         periodSeconds: 1
         failureThreshold: {{ ternary 600 120 $broker }}
       livenessProbe:
-        httpGet: {path: /healthz, port: http}
+        httpGet: {path: /healthz, port: http{{ $scheme }}}
         periodSeconds: 10
         timeoutSeconds: 5
         failureThreshold: 6
       # Not /readyz: an update or a drain continues with the next pod when this one is ready.
       readinessProbe:
-        httpGet: {path: /in-sync, port: http}
+        httpGet: {path: /in-sync, port: http{{ $scheme }}}
         periodSeconds: 2
         timeoutSeconds: 3
       terminationMessagePolicy: FallbackToLogsOnError
@@ -168,7 +169,7 @@ capabilities: {drop: [ALL]}
   secret:
     secretName: {{ quote . }}
     items:
-      {{- range include "ottla.nodeUsers" $ | splitList " " | concat (ternary (concat $.Values.auth.superUsers $.Values.auth.users) list $broker) | uniq }}
+      {{- range include "ottla.nodeUsers" $ | splitList " " | concat (ternary (include "ottla.clientUsers" $ | splitList " ") list $broker) | uniq }}
       - {key: {{ quote . }}, path: {{ quote . }}}
       {{- end }}
 {{- end }}

@@ -48,6 +48,9 @@ sasl.enabled.mechanisms: PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
 {{- if and .Values.zones.enabled (eq .component "broker") }}
 replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector
 {{- end }}
+{{- if and (include "ottla.scraper" .) (eq .component "broker") }}
+ottla.metrics.principals: User:{{ include "ottla.scraper" . }}
+{{- end }}
 {{- if eq .component "broker" }}{{ include "ottla.consoleDefaults" . }}{{ end }}
 {{- end }}
 
@@ -82,6 +85,9 @@ inter.broker.listener.name: {{ ternary "BROKERS" $clients $secure }}
 {{- if .Values.zones.enabled }}
 {{- /* Unlike a variable, this stops the start if the pod lacks the label. */}}
 broker.rack: ${file:/etc/ottla/pod/labels:topology.kubernetes.io/zone}
+{{- end }}
+{{- if include "ottla.hasHttps" . }}
+ottla.http.listener: https://0.0.0.0:9095
 {{- end }}
 {{- if .Values.schemaRegistry.enabled }}
 ottla.registry.listener: 0.0.0.0:8081
@@ -143,7 +149,7 @@ listener.name.controller.plain.sasl.jaas.config: {{ quote $node }}
 sasl.mechanism.inter.broker.protocol: PLAIN
 listener.name.brokers.sasl.enabled.mechanisms: PLAIN
 listener.name.brokers.plain.sasl.jaas.config: {{ quote $node }}
-listener.name.clients.plain.sasl.jaas.config: {{ print $users ";" | quote }}
+listener.name.clients.plain.sasl.jaas.config: {{ print $module (include "ottla.clientUsers" . | splitList " " | include "ottla.passwords") ";" | quote }}
 {{- if .Values.external.enabled }}
 listener.name.external.plain.sasl.jaas.config: {{ print $users ";" | quote }}
 {{- end }}
@@ -183,7 +189,7 @@ config.providers.env.class: org.apache.kafka.common.config.provider.EnvVarConfig
 {{- if not (kindIs "slice" .value) }}
 {{- /* toJson writes large numbers without an exponent. */}}
 {{- $text = kindIs "string" .value | ternary .value (toJson .value) }}
-{{- else if list "super.users" "ottla.node.principals" "ottla.first.users" "ottla.create.topics" | has .key }}
+{{- else if list "super.users" "ottla.node.principals" "ottla.metrics.principals" "ottla.first.users" "ottla.create.topics" | has .key }}
 {{- /* YAML splits [User:CN=anna,OU=shop] at the comma. */}}
 {{- $text = regexReplaceAll `;([\w.]+=)` (join ";" .value) ",${1}" }}
 {{- else if regexMatch `(^|\.)(sasl\.jaas\.config|ssl\.keystore\.(key|certificate\.chain)|ssl\.truststore\.certificates)$` .key }}

@@ -13,9 +13,13 @@ turning a switch off must not require removing what is under it. Templates canno
 external.nodePort leads to ports outside of 30000 to 32767, which most clusters refuse.
 {{- end }}
 {{- if not .Values.monitoring.enabled }}
-{{- include "ottla.unused" (list "monitoring" (omit .Values.monitoring "dashboard") (dict "alerts" true) "monitoring.enabled") }}
+{{- include "ottla.unused" (list "monitoring" (omit .Values.monitoring "dashboard" "user" "secretName") (dict "alerts" true) "monitoring.enabled") }}
 {{- else if not .Values.monitoring.alerts }}
 {{- include "ottla.unused" (list "monitoring" (pick .Values.monitoring "manualUrl") dict "monitoring.alerts") }}
+{{- end }}
+{{- if not (include "ottla.scraper" .) }}
+{{- include "ottla.unused" (list "monitoring" (pick .Values.monitoring "user") dict "auth.secretName") }}
+{{- include "ottla.unused" (list "monitoring" (pick .Values.monitoring "secretName") dict "monitoring.enabled") }}
 {{- end }}
 {{- $dashboard := .Values.monitoring.dashboard | default dict }}
 {{- if not $dashboard.enabled }}
@@ -55,8 +59,6 @@ tls.nodeSubjects has no effect, since nodes are identified by their certificates
 {{- end }}
 {{- else if not $console.ingress.enabled }}
 {{- include "ottla.unused" (list "console.ingress" $console.ingress dict "console.ingress.enabled") }}
-{{- else if not (or .Values.auth.secretName $console.proxyPort) }}
-console.ingress without auth.secretName gives everybody who reaches it access to all records, unless the Ingress authenticates them.
 {{- end }}
 {{- $policy := .Values.networkPolicy | default dict }}
 {{- if not $policy.enabled }}

@@ -154,6 +154,8 @@
 {{- fail (printf "external.host: clients cannot connect to %s" .host) }}
 {{- else if and (include "ottla.hasNodePorts" $) (gt (add .nodePort $.Values.brokers.replicas) 65535) }}
 {{- fail "external.nodePort plus the number of brokers is above 65535" }}
+{{- else if and .enabled (not (or $.Values.auth.secretName $.Values.tls.clientCertificates .allowAnonymous)) }}
+{{- fail "external.enabled would give everybody who can connect full access: set auth.secretName or tls.clientCertificates, or accept that with external.allowAnonymous" }}
 {{- end }}
 {{- end }}
 
@@ -177,6 +179,7 @@
 {{- end }}
 
 {{- if include "ottla.hasConsole" . }}{{ include "ottla.checkConsole" . }}{{ end }}
+{{- include "ottla.checkScraper" . }}
 
 {{- range $key, $value := .Values.settings }}
 {{- if hasSuffix "ssl.client.auth" $key }}
