@@ -34,6 +34,9 @@ pub(crate) const EARLY_EXPIRY_IDS_MAX: usize = 2000;
 /// Groups without members give up their histories while groups take more than one part in this many of their memory.
 pub(crate) const GROUP_HISTORIES_SHARE: usize = 4;
 
+/// How often a read of a shard that waits for this broker's standing checks it.
+pub(crate) const STANDING_POLL: Duration = Duration::from_millis(5);
+
 /// How long a request to the transaction coordinator waits for its record to be committed. Then its client is told to retry.
 pub(crate) const TRANSACTION_STORE_WAIT_MAX: Duration = Duration::from_secs(5);
 

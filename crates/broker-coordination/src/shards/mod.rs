@@ -12,6 +12,8 @@
 //! 3. `Shard::run`, the shard's only task, first loads the log. Then it tells the state machine of committed
 //!    records (`handle_stored`) and of deadlines (`tick_or_defer`). Offset commits and assignments are
 //!    answered only after the commit. If other brokers may have coordinated meanwhile, the shard is reloaded.
+//!
+//! A read has no commit that would reveal a new leader. So it first waits for [`Shards::await_standing`].
 
 mod clock;
 pub mod groups;
@@ -25,9 +27,11 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use ottla_broker_node::membership::controller_client::ControllerClient;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_broker_replicas::partitions::reconciler::{InternalPartition, InternalTopic};
 use ottla_cluster::machine::{Client, DeletedTopics, Machine};
+use ottla_cluster::timeouts::CONFIRM_MAX;
 pub use ottla_drivers::placement;
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
@@ -41,7 +45,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::handler_response::HandlerResponse;
-use crate::limits::SHARD_LOADS_MAX;
+use crate::limits::{SHARD_LOADS_MAX, STANDING_POLL};
 use clock::Clock;
 use shard::Shard;
 
@@ -136,6 +140,26 @@ impl<H: Host> Shards<H> {
     #[must_use]
     pub fn are_isolated(&self) -> bool {
         self.all().iter().any(|shard| shard.is_isolated())
+    }
+
+    /// Whether a shard would answer reads although another broker may have taken it over.
+    #[must_use]
+    pub fn is_standing_in_doubt(&self, controller: &ControllerClient) -> bool {
+        let mut shards =
+            controller.partitions_in_doubt(H::TOPIC).into_iter().filter_map(|index| self.get(index));
+        shards.any(|shard| !shard.is_isolated() && !shard.partition().is_stale_leader())
+    }
+
+    /// Waits until this broker knows whether it still has its shards: afterwards they either have the latest state, or refuse reads.
+    /// It does not wait while the followers fetch and the heartbeats are answered. Cancel-safe.
+    pub async fn await_standing(&self, controller: &ControllerClient) {
+        let is_decided = async {
+            while self.is_standing_in_doubt(controller) {
+                tokio::time::sleep(STANDING_POLL).await;
+            }
+        };
+        // A broker that was cut off has noticed it by the timeout, and a stopping one refuses reads.
+        tokio::time::timeout(CONFIRM_MAX, self.context.stop.run_until_cancelled(is_decided)).await.ok();
     }
 
     /// Begins the stop: new requests are refused, writes in progress are finished and answered, and clients that wait for others are

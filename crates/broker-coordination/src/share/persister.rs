@@ -137,6 +137,9 @@ impl Persister {
         }
         let broker = coordinator_of(image, key).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         if broker == BrokerId(self.partitions.config.node_id) {
+            if matches!(operation, Operation::Read { .. } | Operation::Summarize) {
+                self.own.await_standing(&self.controller).await;
+            }
             return self.own.ask(image, key.clone(), operation.clone()).ready().await;
         }
         match *operation {

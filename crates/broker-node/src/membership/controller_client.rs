@@ -101,9 +101,24 @@ impl ControllerClient {
         self.coordinator.is_alone() && image.brokers().all(|broker| broker.id.0 == self.broker_id)
     }
 
-    /// Notes that another broker has fetched from this one.
-    pub fn note_follower(&self, id: BrokerId) {
-        self.lifecycle.detector().handle_contact(id);
+    /// See [`Lifecycle::note_follower`].
+    pub fn note_follower(&self, id: BrokerId, wait_ms: i32) {
+        self.lifecycle.note_follower(id, Duration::from_millis(u64::try_from(wait_ms).unwrap_or(0)));
+    }
+
+    /// The partitions of a topic that this broker leads according to its metadata, and that one of the
+    /// [possible successors](Lifecycle::possible_successors) could lead.
+    #[must_use]
+    pub fn partitions_in_doubt(&self, topic: &str) -> Vec<i32> {
+        let image = self.image.borrow().clone();
+        let successors = self.lifecycle.possible_successors(&image);
+        let Some(topic) = image.topic_by_name(topic).filter(|_| !successors.is_empty()) else {
+            return Vec::new();
+        };
+        let led = topic.partitions().filter(|(_, partition)| partition.leader.0 == self.broker_id);
+        led.filter(|(_, it)| it.isr.iter().chain(&it.eligible).any(|id| successors.contains(id)))
+            .map(|(index, _)| index)
+            .collect()
     }
 
     /// See [`Lifecycle::leases`].

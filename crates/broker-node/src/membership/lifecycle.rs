@@ -3,6 +3,7 @@
 //!
 //! Runs on the control runtime, so that a hanging disk does not stop the heartbeats.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -25,6 +26,7 @@ use crate::limits::{
     STANDING_INTERVAL, STANDING_INTERVAL_AFTER_STALL, STOPPING_HEARTBEAT_INTERVAL,
 };
 use crate::membership::confirmation::Confirmation;
+use crate::membership::followers::{FollowerContacts, connected_until};
 use crate::membership::lease::Leases;
 use crate::membership::registration;
 use ottla_process::health;
@@ -75,6 +77,10 @@ pub struct Lifecycle {
     current_dirs: watch::Sender<Vec<Uuid>>,
     /// Guards nothing else.
     detector: Mutex<StandingDetector>,
+    /// Guards nothing else.
+    followers: Mutex<FollowerContacts>,
+    /// `broker.session.timeout.ms`, while heartbeats are sent.
+    session: watch::Sender<Option<Duration>>,
     standing: watch::Sender<Standing>,
     leases: Leases,
     confirmation: Confirmation,
@@ -152,6 +158,8 @@ impl Lifecycle {
             last_heartbeat,
             current_dirs,
             detector,
+            followers: Mutex::default(),
+            session: watch::Sender::default(),
             standing,
             leases: Leases::new(),
             confirmation: Confirmation::new(now.into_std()),
@@ -179,6 +187,39 @@ impl Lifecycle {
     /// The detector, to which contact with other brokers has to be reported.
     pub fn detector(&self) -> MutexGuard<'_, StandingDetector> {
         self.detector.lock().expect("no code panics while it holds the detector")
+    }
+
+    /// Notes a follower's fetch, which may wait for records for `wait`.
+    pub fn note_follower(&self, id: BrokerId, wait: Duration) {
+        self.detector().handle_contact(id);
+        self.followers().note_fetch(id, wait, Instant::now());
+    }
+
+    fn followers(&self) -> MutexGuard<'_, FollowerContacts> {
+        self.followers.lock().expect("no code panics while it holds the followers")
+    }
+
+    /// The brokers that may have taken over partitions which this broker leads according to `image`. Unlike the standing, this errs on
+    /// the side of doubt, which lasts a few seconds unless the broker is isolated or replaced.
+    #[must_use]
+    pub fn possible_successors(&self, image: &MetadataImage) -> BTreeSet<BrokerId> {
+        let Some(session) = *self.session.borrow() else { return BTreeSet::new() };
+        let (now, standing) = (Instant::now(), self.standing.borrow().clone());
+        let has_lease = !self.leases.has_ended(self.leases.current(), now);
+        match standing {
+            Standing::Isolated { unreachable } if has_lease => unreachable,
+            Standing::Trusted if has_lease && !self.may_be_deposed(image) => {
+                // Without a controller, a follower's silence is harmless once it has lasted for a session without causing isolation.
+                let is_disconnected = *self.state.borrow() == BrokerState::Disconnected;
+                let sent = self.last_heartbeat.borrow().sent;
+                let explained_until =
+                    if is_disconnected { now.checked_sub(session) } else { connected_until(sent) };
+                self.followers().overdue(now, explained_until)
+            }
+            Standing::Trusted | Standing::Isolated { .. } | Standing::Replaced => {
+                image.brokers().map(|broker| broker.id).filter(|id| *id != self.id).collect()
+            }
+        }
     }
 
     /// The broker's standing, and its changes.
@@ -343,10 +384,12 @@ impl Lifecycle {
 
     async fn run(self: Arc<Self>, context: HeartbeatContext, stop: CancellationToken) {
         *self.detector() = StandingDetector::new(self.id, as_ms(context.session));
+        self.session.send_replace(Some(context.session));
         let both = async { tokio::join!(self.send_heartbeats(&context), self.watch_standing(&context)) };
         stop.run_until_cancelled(both).await;
         // Nothing would extend the lease any more.
         self.leases.set_end(i64::MAX);
+        self.session.send_replace(None);
     }
 
     async fn send_heartbeats(&self, context: &HeartbeatContext) {

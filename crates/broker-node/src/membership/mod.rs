@@ -2,6 +2,7 @@
 
 mod confirmation;
 pub mod controller_client;
+mod followers;
 pub mod lease;
 pub mod lifecycle;
 pub mod producer_ids;

@@ -24,7 +24,8 @@
 //!    existing guards are in `api/guards`.
 //! 3. Add one row to `api/table.rs`: the permissions, how it is audited, whether it takes long, and the way
 //!    to the handler. `now` answers immediately, `later` with a future, and `via_group` needs
-//!    `__consumer_offsets`. `forward` needs no handler in the broker: the controller decides. Add `overlaps`
+//!    `__consumer_offsets`, as does `read_group`, for requests that change nothing there.
+//!    `forward` needs no handler in the broker: the controller decides. Add `overlaps`
 //!    only with a reason. If the request changes something, describe that in
 //!    `crates/process/src/audit/requests`.
 //! 4. Run `make gen` again, for `docs/reference/permissions.md`.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_broker_coordination::handler_response::HandlerResponse;
-use ottla_broker_coordination::shards;
+use ottla_broker_coordination::shards::{self, Host, Shards};
 use ottla_broker_records::api::reasons::remember_refused;
 use ottla_broker_records::api::request::{Context, RawRequest, decode};
 use ottla_broker_records::api::state::State;
@@ -50,6 +50,12 @@ pub(crate) trait Respond {
 
     /// [`Respond::respond`] with a handler that needs `__consumer_offsets`, which is created first. `handle` also gets the version.
     fn via_group<Q: Guarded + Send + 'static>(
+        self,
+        handle: impl FnOnce(&Arc<State>, &Client, Q, i16) -> HandlerResponse<Q::Response> + Send + 'static,
+    ) -> Result<Reply, String>;
+
+    /// [`Respond::via_group`] with a handler that only reads: see [`with_standing`].
+    fn read_group<Q: Guarded + Send + 'static>(
         self,
         handle: impl FnOnce(&Arc<State>, &Client, Q, i16) -> HandlerResponse<Q::Response> + Send + 'static,
     ) -> Result<Reply, String>;
@@ -133,6 +139,32 @@ impl Respond for RawRequest<'_> {
         };
         self.respond_as_of(&state.image(), handle, |_| ())
     }
+
+    fn read_group<Q: Guarded + Send + 'static>(
+        self,
+        handle: impl FnOnce(&Arc<State>, &Client, Q, i16) -> HandlerResponse<Q::Response> + Send + 'static,
+    ) -> Result<Reply, String> {
+        self.via_group(|state, client, request, version| {
+            let client = client.clone();
+            with_standing(state, &state.groups, move |state| handle(state, &client, request, version))
+        })
+    }
+}
+
+/// Runs `read` when this broker knows whether it still has these shards, so that a replaced coordinator returns no outdated state.
+pub(crate) fn with_standing<H: Host, T: Send + 'static>(
+    state: &Arc<State>,
+    shards: &Arc<Shards<H>>,
+    read: impl FnOnce(&Arc<State>) -> HandlerResponse<T> + Send + 'static,
+) -> HandlerResponse<T> {
+    if !shards.is_standing_in_doubt(&state.controller) {
+        return read(state);
+    }
+    let (state, shards) = (state.clone(), shards.clone());
+    HandlerResponse::Held(Box::pin(async move {
+        shards.await_standing(&state.controller).await;
+        read(&state).ready().await
+    }))
 }
 
 /// Runs `handle` when the internal topic exists. The first request that needs it has it created.

@@ -18,13 +18,18 @@ use ottla_protocol::generated::write_share_group_state::WriteShareGroupStateRequ
 use ottla_protocol::ids::Uuid;
 
 use crate::api::guard::{Guarded, Verdict, refusal};
-use crate::api::respond::Respond as _;
+use crate::api::respond::{Respond as _, with_standing};
 
 pub(crate) const INITIALIZE: Serve = |raw| raw.respond(handle::<InitializeShareGroupStateRequest>);
-pub(crate) const READ: Serve = |raw| raw.respond(handle::<ReadShareGroupStateRequest>);
+pub(crate) const READ: Serve = |raw| raw.respond(read::<ReadShareGroupStateRequest>);
 pub(crate) const WRITE: Serve = |raw| raw.respond(handle::<WriteShareGroupStateRequest>);
 pub(crate) const DELETE: Serve = |raw| raw.respond(handle::<DeleteShareGroupStateRequest>);
-pub(crate) const SUMMARIZE: Serve = |raw| raw.respond(handle::<ReadShareGroupStateSummaryRequest>);
+pub(crate) const SUMMARIZE: Serve = |raw| raw.respond(read::<ReadShareGroupStateSummaryRequest>);
+
+fn read<Q: StateRequest + Send + 'static>(context: &Context, request: Q) -> HandlerResponse<Q::Answer> {
+    let (state, context) = (&context.state, context.clone());
+    with_standing(state, &state.share_states, move |_| handle(&context, request))
+}
 
 /// All partitions are passed to their shards at once, so that their writes share a sync. The response has the order of the request.
 #[expect(clippy::needless_pass_by_value, reason = "the signature of handlers")]

@@ -103,7 +103,9 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         }
         return Ok(match leader::handle(&state.followers, &state.partitions, &request) {
             Ok(wait) => {
-                state.controller.note_follower(BrokerId(request.replica_state.replica_id));
+                state
+                    .controller
+                    .note_follower(BrokerId(request.replica_state.replica_id), request.max_wait_ms);
                 Reply::long_poll(async move {
                     let answer = wait.await;
                     call.spliced(&answer.response, answer.slices)

@@ -46,7 +46,9 @@ const GROUP_ERROR_SINCE: i16 = 2;
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     raw.check_not_stale(|state| state.groups.are_isolated())?;
     let connection = raw.connection.clone();
-    raw.via_group(move |state, client, request, version| handle(state, &connection, client, request, version))
+    raw.read_group(move |state, client, request, version| {
+        handle(state, &connection, client, request, version)
+    })
 }
 
 /// Returns committed offsets that are on disk. If a commit of the requested offsets has arrived on the same connection but is not on disk

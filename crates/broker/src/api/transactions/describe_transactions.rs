@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_broker_clients::admission::response_budget::ResponseBudget;
+use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::request::Context;
 use ottla_broker_records::api::state::State;
 use ottla_cluster::transactions::TransactionView;
@@ -12,17 +13,30 @@ use ottla_protocol::generated::describe_transactions::{
 };
 use ottla_protocol::wire::Str;
 
-/// An id that is named repeatedly is described once: otherwise a few bytes could request any number of copies.
+use crate::api::respond::with_standing;
+
 pub(crate) fn handle(
-    Context { state, version, .. }: &Context,
+    context: &Context,
+    request: DescribeTransactionsRequest,
+) -> HandlerResponse<DescribeTransactionsResponse> {
+    let (state, version) = (&context.state, context.version);
+    with_standing(state, &state.transactions, move |state| {
+        HandlerResponse::Now(describe_all(state, &request, version))
+    })
+}
+
+/// An id that is named repeatedly is described once: otherwise a few bytes could request any number of copies.
+fn describe_all(
+    state: &State,
     request: &DescribeTransactionsRequest,
+    version: i16,
 ) -> DescribeTransactionsResponse {
     let mut seen = BTreeSet::new();
     let mut budget = ResponseBudget::new(&state.config);
     let distinct = request.transactional_ids.iter().filter(|id| seen.insert(*id));
     let described = distinct.map(|id| {
         let describe = || describe(state, id).unwrap_or_else(|code| failed(id.clone(), code));
-        let fitting = budget.fit(describe, |described, writer| described.write(writer, *version));
+        let fitting = budget.fit(describe, |described, writer| described.write(writer, version));
         fitting.unwrap_or_else(|why| failed(id.clone(), why.code()))
     });
     DescribeTransactionsResponse { transaction_states: described.collect(), ..Default::default() }

@@ -25,13 +25,13 @@ use crate::tests::replicas::support::{DEADLINE, pause, until};
 use crate::tests::replicas::transactions::{fence_the_dead, init, started};
 use crate::tests::transactions::{TestProducer, known, retried};
 
-const OFFSETS: &str = "__consumer_offsets";
+pub(super) const OFFSETS: &str = "__consumer_offsets";
 
 async fn commit(client: &Client, offset: i64) -> ErrorCode {
     commit_of(client, "g", offset).await
 }
 
-async fn commit_of(client: &Client, group: &str, offset: i64) -> ErrorCode {
+pub(super) async fn commit_of(client: &Client, group: &str, offset: i64) -> ErrorCode {
     let partition = OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
     let topic =
         OffsetCommitRequestTopic { name: "t".into(), partitions: vec![partition], ..Default::default() };
@@ -40,7 +40,7 @@ async fn commit_of(client: &Client, group: &str, offset: i64) -> ErrorCode {
     ErrorCode::from_code(response.topics[0].partitions[0].error_code).unwrap()
 }
 
-async fn commit_in_time(client: &Client, offset: i64) {
+pub(super) async fn commit_in_time(client: &Client, offset: i64) {
     let deadline = Instant::now() + DEADLINE;
     while commit(client, offset).await != ErrorCode::None {
         TimedOut::check(deadline, format_args!("{offset}"));
@@ -65,7 +65,7 @@ async fn fetched(client: &Client, require_stable: bool) -> (ErrorCode, i64) {
 }
 
 /// A consumer goes on here, once the groups are loaded.
-async fn assert_committed(client: &Client, expected: i64) {
+pub(super) async fn assert_committed(client: &Client, expected: i64) {
     let deadline = Instant::now() + DEADLINE;
     loop {
         match fetched(client, true).await {

@@ -9,8 +9,10 @@ use ottla_broker_replicas::partitions::standing;
 use ottla_cluster::transactions::{Producer, TransactionVersion};
 use ottla_coordinator::{CoordinatorHandle, RemoteOptions};
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ottla_protocol::generated::metadata::{MetadataRequest, MetadataResponse};
+use ottla_protocol::generated::offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use ottla_protocol::ids::ProducerId;
 use ottla_test_support::TimedOut;
 use ottla_transport::client::Client;
@@ -19,6 +21,7 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::tests::replicas::cluster::{CLUSTER, Cluster, Node};
+use crate::tests::replicas::groups::{OFFSETS, assert_committed, commit_in_time};
 use crate::tests::replicas::lifecycle::context;
 use crate::tests::replicas::support::{DEADLINE, assert_holds, batch, delete_records, pause, produce, until};
 
@@ -137,6 +140,36 @@ async fn an_isolated_leader_redirects_clients_and_stays_readable() {
         TimedOut::check(deadline, "a write to be accepted");
         pause().await;
     }
+    drop(lost);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_coordinator_answers_reads_without_a_quorum_but_not_without_its_followers() {
+    let settings = &["broker.session.timeout.ms=1500", "replica.lag.time.max.ms=600000"];
+    let mut cluster = Cluster::start_with(2, settings).await;
+    cluster.metadata.create_on("t", &[1]);
+    cluster.metadata.create_on(OFFSETS, &[1, 2]);
+    let node = &cluster.nodes[&1];
+    node.catch_up(&cluster.metadata).await;
+    let (consumer, admin) = (node.client().await, node.client().await);
+    commit_in_time(&consumer, 100).await;
+    let lost = lose_coordinators(node).await;
+    until("the session to expire", || node.lifecycle.detector().is_disconnected()).await;
+    assert_committed(&consumer, 100).await;
+
+    // The broker cannot distinguish this from a follower that has taken over.
+    cluster.kill(2).await;
+    let state = &cluster.nodes[&1].state;
+    let is_overdue = || !state.controller.partitions_in_doubt(OFFSETS).is_empty();
+    until("the follower's fetch to be overdue", is_overdue).await;
+    let fetch = OffsetFetchRequest { group_id: "g".into(), topics: None, ..Default::default() };
+    let describe = DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() };
+    let (fetched, described): (Result<OffsetFetchResponse, _>, Result<DescribeGroupsResponse, _>) =
+        tokio::join!(consumer.call(&fetch, 7), admin.call(&describe, 5));
+    // If it is isolated before the OffsetFetch arrives, it closes the connection.
+    assert!(!fetched.is_ok_and(|response| response.error_code == 0));
+    assert_eq!(described.unwrap().groups[0].error_code, ErrorCode::NotCoordinator.code());
     drop(lost);
     cluster.stop().await;
 }
