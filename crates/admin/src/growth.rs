@@ -118,7 +118,11 @@ async fn empty_topics(admin: &Admin, all: &[Topic], grown: &[GrownTopic]) -> BTr
 
 /// The groups that added partitions can harm, by id, and how many could not be examined.
 async fn readers(admin: &Admin, listed: &[GroupListing], counts: &Counts) -> (Vec<Reader>, usize) {
-    let asked: Vec<_> = listed.iter().map(|group| reader(admin, group, listed, counts)).collect();
+    // The time may not suffice for all, and a cluster can have many abandoned groups.
+    let (empty, live): (Vec<_>, Vec<_>) =
+        listed.iter().partition(|group| group.state.as_deref() == Some("Empty"));
+    let asked: Vec<_> =
+        live.into_iter().chain(empty).map(|group| reader(admin, group, listed, counts)).collect();
     let answers = stream::iter(asked).buffer_unordered(GROUPS_AT_ONCE_MAX);
     let answers: Vec<_> = answers.take_until(tokio::time::sleep(EXAMINATION_MAX)).collect().await;
     let is_gone = |error: &Error| error.code() == Some(ErrorCode::GroupIdNotFound);

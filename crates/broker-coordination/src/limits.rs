@@ -9,7 +9,7 @@ pub const REQUEST_BYTES_INLINE_MAX: usize = 64 * 1024;
 pub const DRAIN_MAX: Duration = Duration::from_secs(5);
 
 /// How long the memory that a client has taken for groups counts for `BUDGET_SHARE`. So one client would need
-/// eight days for the other half of that memory, and by then its first groups have expired (after 7 days by default).
+/// eight days for the other half of that memory, and by then its first groups can be evicted (after 7 days by default).
 pub(crate) const GROWTH_MEMORY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Clients whose taken memory is tracked for `BUDGET_SHARE`.
@@ -33,6 +33,12 @@ pub(crate) const EARLY_EXPIRY_IDS_MAX: usize = 2000;
 
 /// Groups without members give up their histories while groups take more than one part in this many of their memory.
 pub(crate) const GROUP_HISTORIES_SHARE: usize = 4;
+
+/// Idle groups are evicted when less than one part in this many of a limit for groups is free, so that requests need not be refused first.
+pub(crate) const EVICTION_HEADROOM_SHARE: usize = 20;
+
+/// An eviction frees one part in this many of the limit beyond what is needed, since each has to examine all groups.
+pub(crate) const EVICTION_STEP_SHARE: usize = 100;
 
 /// How often a read of a shard that waits for this broker's standing checks it.
 pub(crate) const STANDING_POLL: Duration = Duration::from_millis(5);

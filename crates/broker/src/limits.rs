@@ -16,7 +16,7 @@ pub(crate) const FETCH_SESSIONS_SWEEP_PERIOD: Duration = Duration::from_secs(30)
 /// (`retry.backoff.ms`); others would retry immediately, each time with up to a megabyte of member metadata.
 pub(crate) const PUT_OFF_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often idle transactional ids are chosen to expire early, and how many of one client and shard at most.
+/// How often idle transactional ids are chosen to expire early, and idle groups to be evicted.
 pub(crate) const EARLY_EXPIRY_PERIOD: Duration = Duration::from_secs(1);
 
 /// How long a regular expression is matched before other clients have their turn.

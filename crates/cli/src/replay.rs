@@ -38,7 +38,7 @@ use topics::Topics;
 /// Arguments of `replay`.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Repeating a command with the same source, --into and filters sends only the records that it has not sent yet, until the cluster's offsets.retention.minutes has passed.
+    after_help = "Repeating a command with the same source, --into and filters sends only the records that it has not sent yet. If the cluster sets offsets.retention.minutes, the progress expires after that time.
 
 Examples:
   ottla replay dlq.jobs --dry-run              # only show the plan

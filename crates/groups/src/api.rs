@@ -50,6 +50,8 @@ pub struct GroupConfig {
     pub offset_metadata_bytes_max: usize,
     /// `offsets.retention.minutes`, in milliseconds.
     pub offsets_retention_ms: i64,
+    /// Whether an offset outlives that retention while a consumer could continue from it. True unless the retention is set explicitly.
+    pub keeps_usable_offsets: bool,
     /// This broker, for the settings that are changed while it runs.
     pub broker: BrokerId,
     /// `group.consumer.*`.
@@ -85,6 +87,7 @@ impl GroupConfig {
             size_max: layers.get(broker::GROUP_MAX_SIZE),
             offset_metadata_bytes_max: layers.get(broker::OFFSET_METADATA_MAX_BYTES),
             offsets_retention_ms: layers.get(broker::OFFSETS_RETENTION_MINUTES).saturating_mul(MS_PER_MINUTE),
+            keeps_usable_offsets: !layers.fixed.contains_key(broker::OFFSETS_RETENTION_MINUTES.name),
             broker,
             consumer: TypeConfig::resolve(layers, &GroupTypeKeys::CONSUMER),
             consumer_assignors,

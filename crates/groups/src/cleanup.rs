@@ -2,6 +2,7 @@
 //! wait.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
@@ -10,7 +11,7 @@ use super::context::Context;
 use super::explain::History;
 use super::group::Group;
 use super::limits::{ACTIONS_AT_ONCE_MAX, CLEANUP_BYTES_MAX, HISTORY_KEPT_MS};
-use super::{Action, DeletedTopics, GroupShard, Now};
+use super::{Action, DeletedTopics, GroupShard, LogBounds, Now};
 
 /// Whether something with this topic name and id belongs to a deleted topic. An id of zeros matches every deleted topic of that name.
 pub(super) fn is_deleted(deleted: &DeletedTopics, topic: &Str, topic_id: Uuid) -> bool {
@@ -22,22 +23,27 @@ pub(super) fn is_deleted(deleted: &DeletedTopics, topic: &Str, topic_id: Uuid) -
 #[derive(Debug, Default)]
 struct CleanupTasks {
     deleted: DeletedTopics,
-    /// `None` unless offsets are to expire.
-    expiry_delay_ms: Option<i64>,
+    /// The arguments of [`GroupShard::expire_offsets`], if offsets are to expire.
+    expiry: Option<(i64, Arc<LogBounds>)>,
+    /// Groups that have been idle since this time are evicted.
+    evicts_until_ms: Option<i64>,
     forgets: bool,
 }
 
 impl CleanupTasks {
     fn is_empty(&self) -> bool {
-        self.deleted.is_empty() && self.expiry_delay_ms.is_none() && !self.forgets
+        self.deleted.is_empty() && self.expiry.is_none() && self.evicts_until_ms.is_none() && !self.forgets
     }
 
     fn apply(&self, group: &mut Group, cx: &mut Context<'_>) {
         if !self.deleted.is_empty() {
             group.core.delete_topics(cx, &self.deleted);
         }
-        if let Some(delay_ms) = self.expiry_delay_ms {
-            group.expire_offsets(cx, delay_ms);
+        if let Some(until_ms) = self.evicts_until_ms {
+            group.evict_if_idle(cx, until_ms);
+        }
+        if let Some((delay_ms, bounds)) = &self.expiry {
+            group.expire_offsets(cx, *delay_ms, bounds);
         }
         let is_unchanged = group.core.state_since_ms.is_none_or(|ms| cx.now.wall_ms - ms >= HISTORY_KEPT_MS);
         if self.forgets && is_unchanged && group.kind.members_count() == 0 {
@@ -70,8 +76,14 @@ impl Cleanup {
 
 impl GroupShard {
     /// Lets [`Self::tick`] remove expired offsets, and groups without members and offsets. Offsets are kept `delay_ms` longer than usual.
-    pub fn expire_offsets(&mut self, delay_ms: i64) {
-        self.cleanup.next.expiry_delay_ms = Some(delay_ms);
+    /// `bounds` has what is known about the partitions that [`Self::survey`] has listed.
+    pub fn expire_offsets(&mut self, delay_ms: i64, bounds: Arc<LogBounds>) {
+        self.cleanup.next.expiry = Some((delay_ms, bounds));
+    }
+
+    /// Lets [`Self::tick`] delete the groups that have not been used after `until_ms`, a time that [`Self::survey`] has returned.
+    pub fn evict_idle(&mut self, until_ms: i64) {
+        self.cleanup.next.evicts_until_ms = Some(until_ms);
     }
 
     /// Lets [`Self::tick`] drop the events and owners of groups that have long been without members. Consumers with random group ids leave

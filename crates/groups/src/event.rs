@@ -6,7 +6,7 @@ use ottla_protocol::text::{counted, counted_as};
 use ottla_protocol::wire::Str;
 
 use super::explain::shown;
-use super::{Activity, Expiry};
+use super::{Activity, Expiry, Refusal};
 
 /// An event for operators. Its text is lowercase, has no trailing dot, and shortens long names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +95,14 @@ pub enum Event {
         /// Why the write failed.
         error: super::StoreError,
     },
+}
+
+impl Event {
+    /// Whether a request was refused because the memory for groups, or the client's share of it, is used up.
+    #[must_use]
+    pub fn is_memory_refusal(&self) -> bool {
+        matches!(self, Self::Refused { why, .. } if Refusal::NO_MEMORY.message.as_ref() == Some(why))
+    }
 }
 
 impl fmt::Display for Event {

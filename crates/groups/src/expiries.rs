@@ -20,9 +20,16 @@ pub struct Expiry {
     pub(super) last_commit_ms: i64,
     /// Whether they were the last ones, so that the group was deleted with them.
     pub(super) ends_group: bool,
+    /// Whether the group was deleted to make room for others, although its offsets may still have been usable.
+    pub(super) is_eviction: bool,
 }
 
 impl Expiry {
+    #[must_use]
+    pub fn is_eviction(&self) -> bool {
+        self.is_eviction
+    }
+
     /// The event names no topics, since its reader may not be authorized to describe them.
     pub(super) fn event(&self) -> GroupEvent {
         let kind = if self.ends_group { group_event::EXPIRED } else { group_event::OFFSETS_EXPIRED };
@@ -34,7 +41,11 @@ impl fmt::Display for Expiry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let offsets = counted(self.offsets_count, "committed offset");
         let minutes = self.timestamp_ms.saturating_sub(self.last_commit_ms) / 60_000;
-        let end = if self.ends_group { ", and the group was deleted" } else { "" };
+        let end = match (self.is_eviction, self.ends_group) {
+            (true, _) => ", and the group was evicted because its coordinator has reached a limit for groups",
+            (false, true) => ", and the group was deleted",
+            (false, false) => "",
+        };
         write!(f, "{offsets} expired after {minutes} min without a commit{end}")
     }
 }

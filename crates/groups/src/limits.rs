@@ -65,6 +65,8 @@ pub const DUE_AT_ONCE_MAX: usize = 1000;
 pub const ACTIONS_AT_ONCE_MAX: usize = 200;
 /// Size of the groups that one tick handles for tasks that concern all groups.
 pub const CLEANUP_BYTES_MAX: usize = 4 << 20;
+/// Size of the groups that one step of a survey examines.
+pub const SURVEYED_BYTES_MAX: usize = 4 << 20;
 /// Time from the beginning of a tick with work left to the next one, so that at least half of the time remains for requests. A tick may
 /// take longer than this, so that the driver pauses after each.
 pub const TICK_INTERVAL_MS: i64 = 5;

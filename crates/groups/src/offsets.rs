@@ -137,6 +137,11 @@ impl Offsets {
         self.committed.count
     }
 
+    /// How many are committed in a topic.
+    pub fn count_in(&self, topic: &str) -> usize {
+        self.committed.topics.get(topic).map_or(0, BTreeMap::len)
+    }
+
     pub fn held_bytes(&self) -> usize {
         self.committed.held_bytes + self.pending.held_bytes
     }

@@ -77,6 +77,12 @@ impl<'a> GroupSummary<'a> {
         }
     }
 
+    /// Whether it has had neither members nor commits after this time, and could be evicted.
+    #[must_use]
+    pub fn is_unused_after(self, wall_ms: i64) -> bool {
+        self.0.idle_since_ms(wall_ms).is_some()
+    }
+
     /// How many offsets are committed.
     #[must_use]
     pub fn offsets_count(self) -> usize {

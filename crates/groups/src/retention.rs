@@ -1,4 +1,6 @@
-//! Removal of offsets and groups: by age (KIP-211), by OffsetDelete and DeleteGroups, and with their topics.
+//! Removal of offsets and groups: by age (KIP-211), by eviction, by OffsetDelete and DeleteGroups, and with their topics.
+//!
+//! Unlike in Kafka, age alone removes an offset only if the retention was set explicitly, for the broker or in the commit.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +8,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteResponse, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
+use ottla_protocol::wire::Str;
 
 use super::classic::State;
 use super::context::Context;
@@ -16,7 +19,7 @@ use super::limits::REMOVALS_PER_STORE_MAX;
 use super::offsets::{CommittedOffset, OffsetKey};
 use super::pending_stores::{Removal, Write};
 use super::record::{group_tombstone, offset_tombstone};
-use super::{DeletedTopics, Event, Expiry, Reply, RequestId, StoreError};
+use super::{DeletedTopics, Event, Expiry, LogBounds, Reply, RequestId, StoreError};
 
 /// The time from which an offset's age is measured.
 #[derive(Clone, Copy)]
@@ -27,30 +30,62 @@ enum AgeSince {
     Empty(Option<i64>),
 }
 
+/// Whether a consumer could continue from an offset that is older than the retention.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Usability {
+    /// Its partition still has the records that follow it, or nothing is known about the partition.
+    Usable,
+    /// Its partition has never had a record.
+    Unwritten,
+    /// The log start has passed it, its topic is deleted, or an explicit retention applies.
+    Obsolete,
+}
+
 impl Group {
     /// Writes tombstones for expired offsets, and for the group when nothing is left of it.
-    pub(super) fn expire_offsets(&mut self, cx: &mut Context<'_>, delay_ms: i64) {
+    pub(super) fn expire_offsets(&mut self, cx: &mut Context<'_>, delay_ms: i64, bounds: &LogBounds) {
         if self.kind.is_dead() || !self.kind.has_offsets() {
             return;
         }
         self.start_missing_retention(cx.now.wall_ms);
-        let expired = self.expired_offsets(cx, cx.now.wall_ms - delay_ms);
-        let all = expired.len() == self.core.offsets.len() && !self.core.offsets.has_pending();
-        let has_pending = self.kind.classic().is_some_and(|classic| !classic.pending.is_empty());
-        let in_use = !self.kind.can_change() || has_pending || self.core.stores_count > 0;
-        let ends_group = all && !in_use;
-        let offsets = expired.iter().filter_map(|(topic, index)| self.core.offsets.get(topic, *index));
-        let expiry = offsets.map(|offset| offset.commit_timestamp_ms).max().map(|last_commit_ms| Expiry {
-            timestamp_ms: cx.now.wall_ms,
-            offsets_count: expired.len(),
-            last_commit_ms,
-            ends_group,
-        });
+        let expired = self.expired_offsets(cx, cx.now.wall_ms - delay_ms, bounds);
+        let ends_group = expired.len() == self.core.offsets.len() && !self.is_in_use();
+        let expiry = self.expiry(cx, &expired, ends_group);
         if ends_group {
             self.delete(cx, expired, Removal::Group { request_id: None, expiry });
         } else if let Some(expiry) = expiry {
             self.core.store_removals(cx, expired, Removal::Expired(expiry));
         }
+    }
+
+    /// Deletes the group with all of its offsets, if it has not been used after `until_ms`.
+    pub(super) fn evict_if_idle(&mut self, cx: &mut Context<'_>, until_ms: i64) {
+        if self.idle_since_ms(until_ms).is_some() {
+            let keys = self.core.offsets.keys();
+            let expiry = self.expiry(cx, &keys, true).map(|expiry| Expiry { is_eviction: true, ..expiry });
+            self.delete(cx, keys, Removal::Group { request_id: None, expiry });
+        }
+    }
+
+    /// Whether the group has members, a pending transaction or a write in progress, or is a share group.
+    pub(super) fn is_in_use(&self) -> bool {
+        let has_pending = self.kind.classic().is_some_and(|classic| !classic.pending.is_empty());
+        !self.kind.can_change()
+            || has_pending
+            || self.core.stores_count > 0
+            || self.core.offsets.has_pending()
+    }
+
+    /// The report of the removal of these offsets; `None` if there are none.
+    fn expiry(&self, cx: &Context<'_>, keys: &[OffsetKey], ends_group: bool) -> Option<Expiry> {
+        let offsets = keys.iter().filter_map(|(topic, index)| self.core.offsets.get(topic, *index));
+        offsets.map(|offset| offset.commit_timestamp_ms).max().map(|last_commit_ms| Expiry {
+            timestamp_ms: cx.now.wall_ms,
+            offsets_count: keys.len(),
+            last_commit_ms,
+            ends_group,
+            is_eviction: false,
+        })
     }
 
     /// Earlier releases did not store when a modern group became empty. The retention of such a group starts
@@ -62,36 +97,63 @@ impl Group {
         }
     }
 
-    fn expired_offsets(&self, cx: &Context<'_>, expiry_ms: i64) -> Vec<OffsetKey> {
-        let empty = AgeSince::Empty(self.core.state_since_ms);
-        let since = match self.kind.classic() {
-            None if self.kind.members_count() == 0 => empty,
-            None => AgeSince::Commit,
-            // A client stores offsets here without being a member, or the group has just been a modern one.
-            Some(classic) if classic.protocol_type.is_none() => empty,
-            Some(classic) => match classic.state {
-                State::Empty => empty,
-                State::Stable if classic.is_consumer() && classic.subscribed.is_some() => AgeSince::Commit,
-                State::PreparingRebalance | State::CompletingRebalance | State::Stable | State::Dead => {
-                    return Vec::new();
-                }
-            },
-        };
-        let is_expired = |offset: &CommittedOffset| {
-            let since_ms = match (offset.expire_timestamp_ms, since) {
-                (Some(at_ms), _) => return expiry_ms >= at_ms,
-                (None, AgeSince::Empty(Some(since_ms))) => since_ms.max(offset.commit_timestamp_ms),
-                (None, AgeSince::Empty(None) | AgeSince::Commit) => offset.commit_timestamp_ms,
+    fn expired_offsets(&self, cx: &Context<'_>, expiry_ms: i64, bounds: &LogBounds) -> Vec<OffsetKey> {
+        let old = self.old_offsets(expiry_ms, cx.config.offsets_retention_ms);
+        let old: Vec<_> = old
+            .map(|(topic, index, offset)| (topic, index, usability(cx, bounds, topic, index, offset)))
+            .collect();
+        let mut expired = Vec::new();
+        for of_topic in old.chunk_by(|one, other| one.0 == other.0) {
+            // A group that can still return to a topic also needs the offsets of its empty partitions, which may get records until then.
+            let unusable = of_topic.iter().filter(|(.., usability)| *usability != Usability::Usable);
+            let is_needed = unusable.count() < self.core.offsets.count_in(of_topic[0].0);
+            let expiring = of_topic.iter().filter(|(.., usability)| match usability {
+                Usability::Usable => false,
+                Usability::Unwritten => !is_needed,
+                Usability::Obsolete => true,
+            });
+            expired.extend(expiring.map(|&(topic, index, _)| (topic.clone(), index)));
+        }
+        expired.retain(|key| !self.core.offsets.is_writing(key) && !self.core.offsets.is_pending(key));
+        expired
+    }
+
+    /// The offsets whose retention has passed at `expiry_ms`, sorted by topic.
+    pub(super) fn old_offsets(
+        &self,
+        expiry_ms: i64,
+        retention_ms: i64,
+    ) -> impl Iterator<Item = (&Str, i32, &CommittedOffset)> {
+        self.age_since().into_iter().flat_map(move |since| {
+            let is_old = move |offset: &CommittedOffset| {
+                let since_ms = match (offset.expire_timestamp_ms, since) {
+                    (Some(at_ms), _) => return expiry_ms >= at_ms,
+                    (None, AgeSince::Empty(Some(since_ms))) => since_ms.max(offset.commit_timestamp_ms),
+                    (None, AgeSince::Empty(None) | AgeSince::Commit) => offset.commit_timestamp_ms,
+                };
+                expiry_ms - since_ms >= retention_ms
             };
-            expiry_ms - since_ms >= cx.config.offsets_retention_ms
-        };
-        self.core
-            .offsets
-            .iter()
-            .filter(|(topic, _, offset)| !self.kind.is_subscribed(topic) && is_expired(offset))
-            .map(|(topic, partition, _)| (topic.clone(), partition))
-            .filter(|key| !self.core.offsets.is_writing(key) && !self.core.offsets.is_pending(key))
-            .collect()
+            let offsets = self.core.offsets.iter();
+            offsets.filter(move |(topic, _, offset)| is_old(offset) && !self.kind.is_subscribed(topic))
+        })
+    }
+
+    /// `None` while no offset of the group may expire.
+    fn age_since(&self) -> Option<AgeSince> {
+        let empty = AgeSince::Empty(self.core.state_since_ms);
+        match self.kind.classic() {
+            None if self.kind.members_count() == 0 => Some(empty),
+            None => Some(AgeSince::Commit),
+            // A client stores offsets here without being a member, or the group has just been a modern one.
+            Some(classic) if classic.protocol_type.is_none() => Some(empty),
+            Some(classic) => match classic.state {
+                State::Empty => Some(empty),
+                State::Stable if classic.is_consumer() && classic.subscribed.is_some() => {
+                    Some(AgeSince::Commit)
+                }
+                State::PreparingRebalance | State::CompletingRebalance | State::Stable | State::Dead => None,
+            },
+        }
     }
 
     pub(super) fn delete_offsets(
@@ -246,6 +308,25 @@ impl Core {
             records.push(group_tombstone(&self.id));
         }
         self.store(cx, records, Write::Remove { keys, then });
+    }
+}
+
+fn usability(
+    cx: &Context<'_>,
+    bounds: &LogBounds,
+    topic: &str,
+    index: i32,
+    offset: &CommittedOffset,
+) -> Usability {
+    let exists =
+        cx.image.topic_by_name(topic).is_some_and(|it| offset.is_of(it.id) && it.partition(index).is_some());
+    if !cx.config.keeps_usable_offsets || offset.expire_timestamp_ms.is_some() || !exists {
+        return Usability::Obsolete;
+    }
+    match bounds.get(topic).and_then(|of_topic| of_topic.get(&index)) {
+        Some(log) if log.start > offset.offset => Usability::Obsolete,
+        Some(log) if log.end == 0 => Usability::Unwritten,
+        Some(_) | None => Usability::Usable,
     }
 }
 

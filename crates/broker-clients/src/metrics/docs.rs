@@ -45,6 +45,7 @@ does, otherwise in Prometheus' classic text format. `deploy/monitoring` has [ale
   computes it as `ottla:group_lag_records`.
 * These two and `ottla_group_members` have at most {METRICS_SERIES_MAX} series each. Groups with members come first, then those with
   recent commits. Partitions with traffic in the last hour come before idle ones. `ottla_omitted_*_series` count the rest.
+  A group that has had neither members nor commits for `offsets.retention.minutes` has no series, although its offsets are kept.
 * The counters `ottla_topic_*_total` begin with a topic's first traffic on a broker, and end when the topic is deleted. Beyond {METRICS_SERIES_MAX}
   topics, those without traffic in the last hour are dropped, and further ones are counted together with an empty `topic`.
 * `ottla_log_dir_io_*` and `ottla_log_dir_saturated` describe [a whole disk](../repair/saturated-disk.md). Log directories on the same

@@ -42,19 +42,22 @@ pub struct GroupsView {
     pub shards_failed: u64,
 }
 
-/// Builds a [`GroupsView`], in which abandoned groups do not displace those that are in use.
+/// Builds a [`GroupsView`], in which abandoned groups do not displace those that are in use. Groups that have been idle for the
+/// retention of offsets are counted, but get no series: their lag would grow for as long as they are kept.
 pub struct GroupsScrape {
     pub view: GroupsView,
     now_ms: i64,
+    retention_ms: i64,
     members: Selection<Liveness, (String, u64)>,
     committed: Selection<Liveness, CommittedView>,
 }
 
 impl GroupsScrape {
-    pub fn new(now_ms: i64) -> Self {
+    pub fn new(now_ms: i64, retention_ms: i64) -> Self {
         Self {
             view: GroupsView::default(),
             now_ms,
+            retention_ms,
             members: Selection::new(METRICS_SERIES_MAX),
             committed: Selection::new(METRICS_SERIES_MAX),
         }
@@ -64,6 +67,9 @@ impl GroupsScrape {
         *self.view.groups.entry(group.state().to_owned()).or_default() += 1;
         *self.view.by_type.entry((group.group_type(), group.state())).or_default() += 1;
         self.view.offsets += group.offsets_count() as u64;
+        if group.is_unused_after(self.now_ms - self.retention_ms) {
+            return;
+        }
         let liveness = group.liveness(self.now_ms);
         self.members.offer(liveness, 1, [(group.id().to_string(), group.members_count() as u64)]);
         let committed = group.committed().map(|(topic, index, offset)| CommittedView {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ottla_broker_clients::metrics::Metrics;
-use ottla_broker_clients::metrics::budgets::{Level, Limit};
+use ottla_broker_clients::metrics::budgets::Limit;
 use ottla_broker_clients::metrics::groups::{GroupsScrape, GroupsView};
 use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_clients::observations::history::History;
@@ -17,7 +17,6 @@ use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_cluster::transactions::Marker;
 use ottla_drivers::shard::Stage;
-use ottla_groups::limits::GROUPS_MAX;
 use ottla_groups::{Client, DeletedTopics, Event, GroupShard, GroupSummary, Machine, Reply, Request};
 use ottla_partition::Partition;
 use ottla_partition::transactions::VerificationGuard;
@@ -28,22 +27,24 @@ use ottla_protocol::wire::Str;
 use ottla_transport::server::LogGate;
 use tokio::sync::watch;
 
+use super::group_expiry::LastSurvey;
 use super::memory::SharedMemory;
 use super::placement::{older_partition_of, partition_of};
 use super::shard::Shard;
 use super::{Host, Shards, answered_within, key_of};
 use crate::handler_response::HandlerResponse;
-use crate::limits::{GROUP_HISTORIES_SHARE, GROUP_LINES_MAX, SUMMARIES_AT_ONCE_MAX};
+use crate::limits::{GROUP_LINES_MAX, SUMMARIES_AT_ONCE_MAX};
 
 pub type Groups = Shards<GroupHost>;
 
 /// State that the groups of all shards share.
 pub struct GroupHost {
-    config: GroupsConfig,
+    pub(super) config: GroupsConfig,
     history: Arc<History>,
     images: watch::Receiver<Arc<MetadataImage>>,
     metrics: Arc<Metrics>,
-    memory: Arc<SharedMemory>,
+    pub(super) memory: Arc<SharedMemory>,
+    pub(super) last_survey: LastSurvey,
     /// Limits log lines about rebalances.
     rebalance_lines: Mutex<LogGate>,
     /// Limits log lines about assignments that were not stored, separately so that rebalances do not suppress them.
@@ -87,9 +88,14 @@ impl Host for GroupHost {
         if let Event::Active(activity) = event {
             return self.history.tallies.group(partition, activity, client.map(key_of));
         }
-        if matches!(event, Event::Expired { .. }) {
+        if let Event::Expired { expiry, .. } = event {
             // Not rate-limited: groups expire in bursts, and this line is the only lasting trace of one.
-            return tracing::info!("{event}");
+            return if expiry.is_eviction() { tracing::warn!("{event}") } else { tracing::info!("{event}") };
+        }
+        if let Event::NoRoom { bytes, .. } = event {
+            self.memory.note_refusal(client, Some(*bytes));
+        } else if event.is_memory_refusal() {
+            self.memory.note_refusal(client, None);
         }
         let Self { metrics, rebalance_lines, failure_lines, .. } = self;
         if matches!(event, Event::NoRoom { .. } | Event::Refused { .. }) {
@@ -145,6 +151,7 @@ impl Groups {
             images,
             metrics,
             memory,
+            last_survey: LastSurvey::default(),
             rebalance_lines: gate(),
             failure_lines: gate(),
         };
@@ -168,34 +175,12 @@ impl Groups {
     /// Counts the groups of all shards.
     #[must_use]
     pub fn view(&self) -> GroupsView {
-        let mut scrape = GroupsScrape::new(self.context.clock.now().wall_ms);
+        let retention_ms = self.context.host.config.machine.offsets_retention_ms;
+        let mut scrape = GroupsScrape::new(self.context.clock.now().wall_ms, retention_ms);
         for shard in self.all() {
             shard.count(&mut scrape);
         }
         scrape.finish()
-    }
-
-    /// The number of groups in the shard that has most.
-    pub fn fullest_shard(&self) -> Level {
-        let counts = self.all().into_iter().filter_map(|shard| shard.read(GroupShard::groups_count).ok());
-        Level::of(counts.max().unwrap_or(0) as u64, GROUPS_MAX as u64)
-    }
-
-    /// Deletes the offsets of groups that have had no members for `offsets.retention.minutes`, and groups that have nothing left.
-    pub fn expire(&self) {
-        let GroupHost { config, memory, .. } = &self.context.host;
-        let time = self.logs.clock.read();
-        let is_short = memory.held_bytes() > config.bytes_max / GROUP_HISTORIES_SHARE;
-        for shard in self.all() {
-            shard.schedule(|machine| {
-                if time.may_expire_state() {
-                    machine.expire_offsets(time.delay_ms(config.machine.offsets_retention_ms));
-                }
-                if is_short {
-                    machine.forget_histories();
-                }
-            });
-        }
     }
 
     /// The shard that has the group.

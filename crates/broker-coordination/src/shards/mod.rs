@@ -16,6 +16,7 @@
 //! A read has no commit that would reveal a new leader. So it first waits for [`Shards::await_standing`].
 
 mod clock;
+mod group_expiry;
 pub mod groups;
 mod memory;
 mod shard;

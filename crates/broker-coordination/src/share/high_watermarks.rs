@@ -1,11 +1,13 @@
-//! The ends of partitions, whichever broker leads them, for the lag of share groups and for claims of protected topics.
+//! The bounds of partitions, whichever broker leads them: for the lag of share groups, for claims of protected topics, and for the expiry
+//! of offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_replicas::partitions::Partitions;
 use ottla_broker_replicas::partitions::reading::LogReader;
+use ottla_groups::LogBounds;
 use ottla_protocol::generated::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
 };
@@ -17,6 +19,8 @@ use crate::peers::{Item, Peers, Queues};
 
 /// The timestamp that asks ListOffsets for the high watermark.
 const LATEST: i64 = -1;
+/// The timestamp that asks for the log start offset. That of a tiered partition includes the bucket.
+const EARLIEST: i64 = -2;
 
 /// Offsets by topic and partition; `None` where this broker may not describe the topic.
 type Offsets = BTreeMap<(Str, i32), Option<i64>>;
@@ -42,6 +46,27 @@ impl HighWatermarks {
 
     /// As [`Self::of`], and with the partitions for which this broker is not authorized.
     pub async fn answers(&self, wanted: Vec<(Str, i32)>) -> Offsets {
+        self.ask(wanted, LATEST).await
+    }
+
+    /// The log start offsets and high watermarks of those partitions whose leaders answer.
+    pub fn bounds(&self, wanted: &BTreeMap<Str, BTreeSet<i32>>) -> impl Future<Output = LogBounds> + use<> {
+        let each = wanted.iter().flat_map(|(topic, all)| all.iter().map(|index| (topic.clone(), *index)));
+        let wanted: Vec<_> = each.collect();
+        let (starts, ends) = (self.ask(wanted.clone(), EARLIEST), self.ask(wanted, LATEST));
+        async move {
+            let (starts, ends, mut bounds) = (starts.await, ends.await, LogBounds::new());
+            for (partition, start) in starts {
+                if let Some((start, end)) = start.zip(ends.get(&partition).copied().flatten()) {
+                    bounds.entry(partition.0).or_default().insert(partition.1, start..end);
+                }
+            }
+            bounds
+        }
+    }
+
+    /// Reads this broker's own partitions, and sends one request to each other leader, before it returns.
+    fn ask(&self, wanted: Vec<(Str, i32)>, timestamp: i64) -> impl Future<Output = Offsets> + use<> {
         let (image, mut found) = (self.partitions.image(), Offsets::new());
         let mut by_leader = BTreeMap::<BrokerId, BTreeMap<Str, Vec<ListOffsetsPartition>>>::new();
         for (name, index) in wanted {
@@ -55,10 +80,11 @@ impl HighWatermarks {
                 let bounds = partition.and_then(|it| {
                     LogReader { partition: &it, source, is_read_committed: false }.bounds(now_ms()).ok()
                 });
-                found.extend(bounds.filter(|it| it.is_settled).map(|it| ((name, index), Some(it.end.0))));
+                let settled = bounds.filter(|it| it.is_settled);
+                let offset = settled.map(|it| if timestamp == EARLIEST { it.log_start } else { it.end });
+                found.extend(offset.map(|offset| ((name, index), Some(offset.0))));
             } else if leader.0 >= 0 {
-                let asked =
-                    ListOffsetsPartition { partition_index: index, timestamp: LATEST, ..Default::default() };
+                let asked = ListOffsetsPartition { partition_index: index, timestamp, ..Default::default() };
                 by_leader.entry(leader).or_default().entry(name).or_default().push(asked);
             }
         }
@@ -73,10 +99,12 @@ impl HighWatermarks {
                 ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
             answers.push(self.queues.ask(leader, request));
         }
-        for answer in answers {
-            found.extend(answer.await);
+        async move {
+            for answer in answers {
+                found.extend(answer.await);
+            }
+            found
         }
-        found
     }
 }
 
@@ -86,7 +114,7 @@ impl Item for ListOffsetsRequest {
     type Outcome = Offsets;
     const API: ApiKey = ApiKey::ListOffsets;
     const VERSION: i16 = 6;
-    const PURPOSE: &'static str = "share-lag";
+    const PURPOSE: &'static str = "list-offsets";
 
     fn size_bytes(&self) -> usize {
         self.topics.iter().map(|topic| topic.name.len() + size_of_val(&*topic.partitions)).sum()

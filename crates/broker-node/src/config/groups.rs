@@ -92,6 +92,7 @@ mod tests {
             let settings = StaticSettings::gather(None, [], overrides).unwrap();
             let config = BrokerConfig::from_settings(settings).unwrap();
             assert_eq!(config.groups.machine.offsets_retention_ms, ms);
+            assert_eq!(config.groups.machine.keeps_usable_offsets, overrides.is_empty());
         }
     }
 }

@@ -423,7 +423,10 @@ fn start_maintenance(state: &Arc<State>, stop: &CancellationToken) -> Vec<JoinHa
     tasks.extend(tiering::start(&state.partitions, &state.controller, stop));
     state.registry.start_uploading();
     tasks.extend([
-        every(state.config.groups.retention_check_interval, &state.groups, stop, Groups::expire),
+        every(state.config.groups.retention_check_interval, state, stop, |state| {
+            state.groups.expire(&state.high_watermarks);
+        }),
+        every(EARLY_EXPIRY_PERIOD, &state.groups, stop, Groups::evict_idle),
         every(EARLY_EXPIRY_PERIOD, &state.transactions, stop, Transactions::expire_early),
         every(SHARE_STATE_SWEEP_PERIOD, &state.share_persister, stop, Persister::remove_deleted_topics),
         every(SHARE_SWEEP_PERIOD, &state.share_partitions, stop, SharePartitions::sweep),

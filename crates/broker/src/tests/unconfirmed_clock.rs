@@ -57,7 +57,7 @@ async fn only_retention_by_size_and_local_retention_run_until_the_clock_is_confi
     let expire = || {
         maintenance::retain(&state.partitions);
         maintenance::expire_producers(&state.partitions);
-        state.groups.expire();
+        state.groups.expire(&state.high_watermarks);
     };
 
     state.partitions.logs.clock.start(2);
@@ -129,7 +129,7 @@ async fn after_a_clock_was_behind_only_what_has_timestamps_of_brokers_is_kept_lo
     until("the offset is committed", || commit_expired(&broker)).await;
     let state = broker.broker.state();
     until("the expiry of the producer's record", async || {
-        state.groups.expire();
+        state.groups.expire(&state.high_watermarks);
         maintenance::retain(&state.partitions);
         broker.bounds("by-time").await == (1, 1)
     })

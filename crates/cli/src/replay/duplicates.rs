@@ -6,7 +6,7 @@ use std::hash::BuildHasher as _;
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::times::now_ms;
 use ottla_admin::units::duration_text;
-use ottla_client_sdk::{Admin, Resource, Topic, TopicPartition};
+use ottla_client_sdk::{Admin, ConfigEntry, Resource, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 
 use super::checkpoint::{self, Checkpoints};
@@ -19,7 +19,7 @@ const ORIGINALS_MAX: usize = 1_000_000;
 
 #[derive(Default)]
 pub struct Duplicates {
-    /// How long the cluster keeps progress. Only set if this replay has none, so that it may have expired.
+    /// How long the cluster keeps progress. Only set if this replay has none, and it may have expired.
     retention_ms: Option<i64>,
     old_records: u64,
     /// The combined progress of the source's other replays.
@@ -37,7 +37,9 @@ impl Duplicates {
         let others = tokio::time::timeout(PATIENCE, other_progress(admin, group)).await.ok().flatten();
         let retention_ms = match has_progress {
             true => None,
-            false => Some(retention_ms(admin, source).await.unwrap_or(RETENTION_MS_DEFAULT)),
+            false => broker_settings(admin, source)
+                .await
+                .map_or(Some(RETENTION_MS_DEFAULT), |it| retention_ms(&it)),
         };
         Duplicates {
             retention_ms,
@@ -107,9 +109,17 @@ async fn other_progress(admin: &Admin, group: &str) -> Option<Checkpoints> {
     Some(all)
 }
 
-async fn retention_ms(admin: &Admin, source: &Topic) -> Option<i64> {
+async fn broker_settings(admin: &Admin, source: &Topic) -> Option<Vec<ConfigEntry>> {
     let broker = source.partitions.iter().find_map(|partition| partition.leader)?;
-    let entries = briefly(PATIENCE, admin.describe_configs(&Resource::Broker(broker))).await?;
+    briefly(PATIENCE, admin.describe_configs(&Resource::Broker(broker))).await
+}
+
+/// `None` if the progress is kept for as long as the records, which is the default of Ottla, but not of Kafka.
+fn retention_ms(entries: &[ConfigEntry]) -> Option<i64> {
+    let is_ottla = entries.iter().any(|entry| entry.key == "ottla.groups.bytes.max");
     let entry = entries.iter().find(|entry| entry.key == "offsets.retention.minutes")?;
+    if is_ottla && entry.is_default {
+        return None;
+    }
     Some(i64::from(entry.value.as_deref()?.parse::<u32>().ok()?) * 60_000)
 }

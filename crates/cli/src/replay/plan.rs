@@ -197,10 +197,7 @@ impl Plan {
         ] {
             lines.extend((count > 0).then(|| format!("{what}: {}, {note}", counted(count, "record"))));
         }
-        lines.push(format!(
-            "progress: group {}, expires after offsets.retention.minutes (7 days by default)",
-            self.group
-        ));
+        lines.push(format!("progress: group {}", self.group));
         if out.is_json() {
             out.json(&row)?;
         }

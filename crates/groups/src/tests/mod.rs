@@ -8,6 +8,7 @@ mod copied;
 mod disturbance;
 mod expiry;
 mod explain;
+mod idle;
 mod joining;
 mod leaving;
 mod loading;
@@ -147,7 +148,11 @@ impl Script {
                 self.take(actions, out);
             }
             "expire" => {
-                self.shard.expire_offsets(words.number("delay", 0));
+                self.shard.expire_offsets(words.number("delay", 0), Arc::new(log_bounds(words)));
+                self.tick(out);
+            }
+            "evict" => {
+                self.shard.evict_idle(WALL_MS + words.subject.parse::<i64>().expect("milliseconds"));
                 self.tick(out);
             }
             "delete-topics" => {
@@ -173,6 +178,8 @@ impl Script {
         config.consumer.size_max = config.size_max;
         config.offset_metadata_bytes_max = words.number("metadata", config.offset_metadata_bytes_max);
         config.offsets_retention_ms = words.number("retention", config.offsets_retention_ms);
+        config.keeps_usable_offsets &= words.text("retention").is_none();
+        config.offsets_retention_ms = words.number("default-retention", config.offsets_retention_ms);
         self.shard.set_config(config.clone());
         self.shard.set_bytes_max(words.number("bytes", usize::MAX));
     }
@@ -386,6 +393,17 @@ fn commit(words: &Words<'_>) -> OffsetCommitRequest {
         topics: topics.collect(),
         ..OffsetCommitRequest::default()
     }
+}
+
+/// `logs=t-0:3..9,t-1:0..0`: partition, log start offset, high watermark.
+fn log_bounds(words: &Words<'_>) -> LogBounds {
+    let mut bounds = LogBounds::new();
+    for part in words.list("logs", ',') {
+        let (name, range) = part.split_once(':').expect("partition:range");
+        let ((topic, index), (start, end)) = (partition_name(name), range.split_once("..").expect("a range"));
+        bounds.entry(topic.into()).or_default().insert(index, start.parse().unwrap()..end.parse().unwrap());
+    }
+    bounds
 }
 
 /// `topic=1`: the last byte of the topics' id.

@@ -367,6 +367,14 @@ fn the_plan_warns_of_possible_duplicates() {
 }
 
 #[test]
+fn old_records_cause_no_warning_if_the_progress_does_not_expire() {
+    let broker = Broker::start_with(&[("log.retention.ms", "-1")]);
+    ok(&broker, "topic create dlq t");
+    run(&broker, "produce dlq --json --timestamp 2001-01-01T00:00:00Z", &letter("t", 0, 0, Some("v")), 0);
+    assert_eq!(replay(&broker, "", 0), (1, String::new()));
+}
+
+#[test]
 fn a_fallback_topic_keeps_the_progress() {
     let broker = Broker::start_default();
     ok(&broker, "topic create dlq t");

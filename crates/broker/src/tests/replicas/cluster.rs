@@ -308,8 +308,14 @@ impl Cluster {
 
     /// Starts a broker on these files, and waits until it is not fenced.
     pub async fn start_node(&mut self, id: i32, files: FaultyFiles) {
-        let node =
-            Node::start(config(id, self.settings), files, self.metadata.clone(), self.handle.clone()).await;
+        self.start_changed_node(id, files, |_| {}).await;
+    }
+
+    /// Starts a broker with a configuration that no settings can express.
+    pub async fn start_changed_node(&mut self, id: i32, files: FaultyFiles, change: fn(&mut BrokerConfig)) {
+        let mut config = config(id, self.settings);
+        change(Arc::get_mut(&mut config).unwrap());
+        let node = Node::start(config, files, self.metadata.clone(), self.handle.clone()).await;
         self.nodes.insert(id, node);
     }
 

@@ -9,6 +9,7 @@ mod directory_moves;
 mod failover;
 mod fault_events;
 mod faults;
+mod group_expiry;
 mod group_types;
 mod groups;
 mod handlers;

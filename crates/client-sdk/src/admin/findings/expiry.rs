@@ -19,7 +19,7 @@ pub(super) fn find(evidence: &Evidence) -> Option<Finding> {
         span(evidence.age_ms(expiry.timestamp_ms))
     );
     let remedy = format!(
-        "To resume at a known time, stop the consumers and run {}. To keep the offsets of idle groups longer, raise `offsets.retention.minutes`.",
+        "To resume at a known time, stop the consumers and run {}. To keep the offsets of idle groups for as long as their records, leave `offsets.retention.minutes` unset. If the group was evicted, raise `ottla.groups.bytes.max`.",
         command("group reset", &evidence.id, "--topic TOPIC --to TIME")
     );
     Some(Finding::new(Cause::OffsetsExpired, text, vec![expiry.text.clone()], remedy).hint_if(true))

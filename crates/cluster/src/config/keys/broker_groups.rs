@@ -286,7 +286,7 @@ keys! {
     );
     pub const OFFSETS_RETENTION_MINUTES: Key<i64> = KeyDef::new(
         "offsets.retention.minutes", Int, Some("10080"), ReadOnly, AtLeast(1),
-        Honoured("How long committed offsets are kept after a group has lost its last member. If a group with members no longer subscribes to the topic, or if the offsets were committed without members, the time counts from the last commit."),
+        Honoured("How long committed offsets are kept after a group has lost its last member. If a group with members no longer subscribes to the topic, or if the offsets were committed without members, the time counts from the last commit. If this key is unset, an offset of that age expires only if the log start offset has passed it or its partition was never written, and groups of that age are evicted at the limits for groups. If it is set, even to the default, all offsets of that age expire."),
     );
     pub const OFFSETS_TOPIC_COMPRESSION_CODEC: Key<i32> = KeyDef::new(
         "offsets.topic.compression.codec", Int, Some("0"), ReadOnly, Between(0, 4),

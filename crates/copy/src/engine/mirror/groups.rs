@@ -79,7 +79,7 @@ impl Groups {
         let mut problems = BTreeMap::new();
         for (positions, what) in [
             (differing, "differs from the source's, and the mirror cannot replace it"),
-            (surplus, "exists only on the standby, where it expires after offsets.retention.minutes"),
+            (surplus, "exists only on the standby, where it stays until it expires or its group is deleted"),
         ] {
             for Position { group, topic, partition, .. } in positions {
                 problems.entry(group).or_insert_with_key(|group| {
