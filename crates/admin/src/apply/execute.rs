@@ -199,7 +199,8 @@ impl Run<'_> {
                 let delete = async |it: ScramMechanism| {
                     unless(ErrorCode::ResourceNotFound, admin.delete_password(user, it).await)
                 };
-                users::for_each_mechanism(user, mechanisms, "deleted", delete).await
+                let mechanisms = users::deletion_order(mechanisms.clone(), self.target.options.mechanism());
+                users::for_each_mechanism(user, &mechanisms, "deleted", delete).await
             }
             Step::SetCompatibility { .. }
             | Step::RegisterSchema { .. }
