@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_cluster::replica::{Progress, Replica};
+use ottla_protocol::ids::Offset;
 use ottla_storage::files::is_passing;
 use ottla_storage::log::{Log, LogError, OnDamage};
 
@@ -157,7 +158,10 @@ impl<'a> StateLock<'a> {
     fn open_and_mend(&self, inner: &Inner, now_ms: i64) -> Result<OpenedLog, LogError> {
         let may_cut = inner.core.replica.following().is_some() && !inner.is_eligible;
         let on_damage = if may_cut { OnDamage::CutEnd } else { OnDamage::Refuse };
-        let on_damage = if inner.is_only_replica { OnDamage::Tolerate } else { on_damage };
+        let uploaded_end =
+            inner.tier().and_then(|tier| tier.uploaded).map_or(Offset(0), |uploaded| uploaded.end);
+        let on_damage =
+            if inner.is_only_replica { OnDamage::OnlyReplica { uploaded_end } } else { on_damage };
         let mut opened = self.opener.open_log(self.context.key(), &inner.log_config(), on_damage, now_ms)?;
         let lower = || opened.directory.lower_recovery_point(&self.context.name(), opened.log.end_offset());
         if opened.report.damage.is_some() {

@@ -19,7 +19,9 @@ use crate::files::{Entry, Files, Open, copy_part, remove_if_there};
 use crate::log::{
     CLEANED_SUFFIX, LogError, SIDE_EXTENSIONS, SegmentList, UNSYNCED_MARK, read_gaps_below, write_gaps_below,
 };
-use crate::names::{DAMAGED_EXTENSION, MENDED_FILE, RESUME_FILES, base_offset_of, segment_path};
+use crate::names::{
+    DAMAGED_EXTENSION, MENDED_FILE, RESUME_FILES, base_offset_of, orphaned_indexes, segment_path,
+};
 use crate::segment::{BatchScanner, RELATIVE_MAX};
 use crate::wrong_epochs::{EpochCheck, PlacedBatch, WrongEpoch};
 
@@ -122,10 +124,11 @@ pub fn examine(files: &dyn Files, dir: &Path, recovery_point: Offset) -> Result<
             EpochCheck::new(files, dir, &entries, if is_closed { recovery_point } else { last_synced });
         let mut walk =
             Examination { files, dir, gaps_below, epochs, expected: first, found: Findings::default() };
-        let list = SegmentList::among(&entries);
-        let listed_first = list.map_or(first, |list| list.first.min(first));
+        let (list, orphans) = (SegmentList::among(&entries), orphaned_indexes(&entries));
+        let listed_first =
+            list.map(|list| list.first).or(orphans.first().copied()).unwrap_or(first).min(first);
         walk.found.first_segment = Some(segment_path(dir, listed_first, "log"));
-        // The holes that only the list shows.
+        // The holes that only the list shows, or an index without its segment.
         let mut unlisted = Vec::new();
         if listed_first < first {
             unlisted.push(missing_segment(dir, listed_first, first));
@@ -147,11 +150,11 @@ pub fn examine(files: &dyn Files, dir: &Path, recovery_point: Offset) -> Result<
             });
             let is_end = may_end && walk.expected >= recovery_point;
             let until = if is_end { None } else { Some(next.unwrap_or(recovery_point)) };
-            if let Some((list, next)) = list.zip(next)
+            if let Some(next) = next.filter(|next| walk.expected < *next && *next <= gaps_below)
                 && !is_end
                 && segment.torn.is_none()
-                && walk.expected.max(list.unbroken_from) < next
-                && next <= gaps_below
+                && (list.is_some_and(|list| list.unbroken_from < next)
+                    || orphans.range(walk.expected..next).next().is_some())
             {
                 unlisted.push(missing_segment(dir, walk.expected, next));
             }
@@ -324,6 +327,9 @@ pub fn mend(files: &dyn Files, dir: &Path, found: &Findings) -> Result<(), LogEr
             begin_segment(files, dir, first)?;
         }
         SegmentList::remove_from(files, dir)?;
+        for lost in orphaned_indexes(&files.list(dir)?) {
+            remove_indexes(files, &segment_path(dir, lost, "log"))?;
+        }
         for name in RESUME_FILES {
             remove_if_there(files, &dir.join(name))?;
         }

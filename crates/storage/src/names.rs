@@ -1,10 +1,13 @@
 //! Names of segments' files, and of partitions' directories: `<topic>-<partition>`, with a suffix if it is deleted, set aside or moved.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::{Offset, Uuid};
+
+use crate::files::Entry;
 
 /// Longest file name that common file systems allow, in bytes.
 pub const FILE_NAME_BYTES_MAX: usize = 255;
@@ -212,6 +215,14 @@ pub(crate) fn base_offset_of(name: &str, extension: &str) -> Option<Offset> {
     let digits = name.strip_suffix(extension)?.strip_suffix('.')?;
     let is_plain = digits.len() == 20 && digits.bytes().all(|b| b.is_ascii_digit());
     is_plain.then(|| digits.parse().ok().map(Offset)).flatten()
+}
+
+/// The base offsets of the segments that have an index but no `.log` file. A segment that is being deleted does not count: its `.log` file
+/// is renamed before its indexes.
+pub(crate) fn orphaned_indexes(entries: &[Entry]) -> BTreeSet<Offset> {
+    let of = |extension| entries.iter().filter_map(move |entry| base_offset_of(&entry.name, extension));
+    let segments: BTreeSet<Offset> = of("log").chain(of("log.deleted")).collect();
+    of("index").filter(|base| !segments.contains(base)).collect()
 }
 
 #[cfg(test)]

@@ -224,7 +224,7 @@ impl HealthObserver for Logs {
             Fault::Open => tracing::error!(
                 partition = %key,
                 reason,
-                "partition is offline, others are not affected; damage is repaired automatically from other replicas. Otherwise repair its directory, or accept the loss of its records by replacing the directory with one that only contains an empty file accept-loss; then restart the broker"
+                "partition is offline, others are not affected; damage is repaired automatically from other replicas. If no other replica has the records, stop the broker, and either restore the damaged file from a copy or accept the loss with `ottla-broker mend`"
             ),
             Fault::Write => {
                 tracing::error!(partition = %key, reason, "partition is offline: a write failed");

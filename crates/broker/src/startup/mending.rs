@@ -103,6 +103,9 @@ pub(crate) fn mend(config: &BrokerConfig, args: &MendArgs) -> anyhow::Result<()>
         say(&match findings.holes.len() {
             0 if !findings.wrong_epochs.is_empty() => format!("{partition} is repaired; no record is lost"),
             0 => format!("{partition} is intact: nothing was changed"),
+            _ if findings.holes.iter().all(|hole| hole.bytes.is_empty()) => {
+                format!("{partition} is repaired; consumers will skip the lost offsets")
+            }
             _ => {
                 format!("{partition} is repaired; the damaged bytes are kept in its directory as *.damaged-*")
             }

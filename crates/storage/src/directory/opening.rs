@@ -138,7 +138,7 @@ impl LogDirectory {
                 warn(&format!("{} is damaged; it is written again", path()));
                 self.name(partition, topic_id)
             }
-            DirectoryTopic::Unknown(why) if on_damage == OnDamage::Tolerate => {
+            DirectoryTopic::Unknown(why) if matches!(on_damage, OnDamage::OnlyReplica { .. }) => {
                 warn(&format!(
                     "{} is damaged: {why}; the records are assumed to be those of topic {topic_id}",
                     path()

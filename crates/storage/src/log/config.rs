@@ -163,7 +163,7 @@ pub struct RecoveryReport {
     pub producers_from_snapshot: bool,
     /// Damage that was cut off although it was more than a torn end, because the caller allowed it.
     pub damage: Option<DamagedRange>,
-    /// What an operator should know: files that were damaged and have been rebuilt, and losses that were tolerated.
+    /// What an operator should know: files that were damaged or missing, although no record is lost.
     pub warnings: Vec<String>,
 }
 
@@ -178,8 +178,12 @@ pub enum OnDamage {
     /// Everything from the first damage on is cut off, if it lies above the recovery point or in a segment that is checked. For an
     /// operator who has decided to lose it.
     Cut,
-    /// Like `Refuse`, but missing segments cause only a warning if others are left. For the only replica of a partition.
-    Tolerate,
+    /// Like `Refuse`, for the only replica of a partition. It keeps the offsets of a lost end that an operator has accepted, and takes a
+    /// directory with an unreadable topic id for its own.
+    OnlyReplica {
+        /// The records below this offset are in the bucket, so the first segments may be missing up to there. 0 without tiering.
+        uploaded_end: Offset,
+    },
 }
 
 /// A part of a log that is damaged or missing.

@@ -23,6 +23,7 @@ const TOPIC: Uuid = Uuid(*b"the topic's id..");
 const SUCCESSOR: Uuid = Uuid([7; 16]);
 const START: Offset = Offset(3);
 const HIGH_WATERMARK: Offset = Offset(50);
+const ONLY_REPLICA: OnDamage = OnDamage::OnlyReplica { uploaded_end: Offset(0) };
 
 /// How a log was written and left.
 #[derive(Clone, Copy, Debug)]
@@ -153,6 +154,20 @@ impl Disk {
         let stem = self.segments()[index].with_extension("");
         let paths = self.paths(|path| path.starts_with(stem.to_str().unwrap()));
         paths.iter().for_each(|path| self.files.remove_file(path).unwrap());
+    }
+
+    fn recovery_point(&self) -> Offset {
+        open_directory(&self.files).unwrap().open_from(&name()).recovery_point
+    }
+
+    /// Checks that the only replica refuses to open at each start, and then does what `ottla-broker mend` does.
+    fn accept_loss(&self, case: &str) {
+        for _ in 0..2 {
+            assert!(matches!(self.open(TOPIC, ONLY_REPLICA), Err(LogError::Damaged(_))), "{case}");
+        }
+        let found = examine(&self.files, &dir(), self.recovery_point()).unwrap();
+        assert_eq!(found.holes.len(), 1, "{case}: {:?}", found.holes);
+        mend(&self.files, &dir(), &found).unwrap();
     }
 
     fn is_damaged(&self) -> bool {
@@ -305,9 +320,6 @@ fn a_missing_last_segment_is_damage_although_the_recovery_point_lags() {
     open_directory(&disk.files).unwrap().lower_recovery_point(&name(), Offset(10)).unwrap();
     disk.remove_segment(5);
     assert!(disk.is_damaged());
-    let Opened { log, warnings, .. } = disk.open(TOPIC, OnDamage::Tolerate).unwrap();
-    assert_eq!(log.end_offset(), Offset(50));
-    assert!(warnings[0].contains("the lost records may have had higher offsets"), "{warnings:?}");
 }
 
 /// A log that began later would make its followers delete their records.
@@ -315,7 +327,7 @@ fn a_missing_last_segment_is_damage_although_the_recovery_point_lags() {
 fn a_missing_segment_is_reported_and_mended_without_moving_the_start_of_the_log() {
     for is_compacted in [false, true] {
         let disk = Disk::new(Setup { is_compacted, ..CLEAN });
-        let recovery_point = open_directory(&disk.files).unwrap().open_from(&name()).recovery_point;
+        let recovery_point = disk.recovery_point();
         assert_eq!(examine(&disk.files, &dir(), recovery_point).unwrap().holes, []);
         for index in 0..disk.segments().len() {
             let (disk, case) = (disk.copy(), format!("{index}, compacted: {is_compacted}"));
@@ -323,7 +335,7 @@ fn a_missing_segment_is_reported_and_mended_without_moving_the_start_of_the_log(
             let found = examine(&disk.files, &dir(), recovery_point).unwrap();
             assert_eq!(found.holes.len(), 1, "{case}: {:?}", found.holes);
             mend(&disk.files, &dir(), &found).unwrap();
-            let Opened { log, warnings, .. } = disk.open(TOPIC, OnDamage::Tolerate).unwrap();
+            let Opened { log, warnings, .. } = disk.open(TOPIC, ONLY_REPLICA).unwrap();
             assert_eq!((log.start_offset(), log.end_offset()), (START, recovery_point), "{case}");
             assert!(log.read(START, recovery_point, 1, true).unwrap().len_bytes() > 0, "{case}");
             assert_eq!(warnings, [""; 0], "{case}");
@@ -337,7 +349,7 @@ fn a_mended_log_with_other_replicas_does_not_claim_its_lost_end() {
     let disk = Disk::new(CLEAN);
     disk.remove_segment(5);
     mend(&disk.files, &dir(), &examine(&disk.files, &dir(), Offset(60)).unwrap()).unwrap();
-    assert_eq!(disk.copy().open(TOPIC, OnDamage::Tolerate).unwrap().log.end_offset(), Offset(60));
+    assert_eq!(disk.copy().open(TOPIC, ONLY_REPLICA).unwrap().log.end_offset(), Offset(60));
     let Opened { log, report, .. } = disk.open(TOPIC, OnDamage::Refuse).unwrap();
     assert_eq!((log.end_offset(), report.damage.map(|it| it.from)), (Offset(50), Some(Offset(50))));
 }
@@ -352,20 +364,46 @@ fn without_checksums_a_gap_or_an_index_without_its_segment_shows_a_loss() {
 }
 
 #[test]
-fn the_only_replica_serves_what_is_left_and_assigns_no_offset_twice() {
-    for is_clean in [true, false] {
-        for (index, start, lost, next) in [(0, 10, 10, Some(10)), (2, 3, 20, Some(30)), (5, 3, 50, None)] {
-            let disk = Disk::new(Setup { is_clean, ..CLEAN });
-            disk.remove_segment(index);
-            let Opened { log, warnings, directory, .. } = disk.open(TOPIC, OnDamage::Tolerate).unwrap();
-            assert_eq!((log.start_offset(), log.end_offset()), (Offset(start), Offset(60)), "{index}");
-            assert!(warnings.len() == 1 && warnings[0].contains("is missing"), "{warnings:?}");
-            let found = log.reader().find_by_timestamp(now_ms() + lost).unwrap();
-            assert_eq!(found.map(|found| found.offset.0), next);
-            drop((log, directory));
-            assert!(disk.open(TOPIC, OnDamage::Refuse).unwrap().warnings.is_empty(), "the loss is recorded");
+fn the_only_replica_stays_closed_until_a_loss_is_accepted_and_assigns_no_offset_twice() {
+    let crashed = Setup { is_clean: false, ..CLEAN };
+    let compacted = [CLEAN, crashed].map(|setup| Setup { is_compacted: true, ..setup });
+    for setup in [CLEAN, crashed, UNCHECKED].into_iter().chain(compacted) {
+        for index in [0, 2, 5] {
+            let disk = Disk::new(setup);
+            let end = disk.recovery_point();
+            disk.spoil(&disk.segments()[index], Spoil::Remove);
+            disk.accept_loss(&format!("{index} of {setup:?}"));
+            let Opened { log, warnings, .. } = disk.open(TOPIC, ONLY_REPLICA).unwrap();
+            assert_eq!(
+                (log.start_offset(), log.end_offset(), warnings),
+                (START, end, Vec::new()),
+                "{index} of {setup:?}"
+            );
         }
     }
+}
+
+#[test]
+fn accepting_one_loss_does_not_accept_a_later_one_at_lower_offsets() {
+    let disk = Disk::new(CLEAN);
+    for index in [4, 2] {
+        disk.spoil(&disk.segments()[index], Spoil::Remove);
+        disk.accept_loss(&index.to_string());
+        disk.open(TOPIC, ONLY_REPLICA).unwrap();
+    }
+}
+
+#[test]
+fn first_segments_that_are_in_the_bucket_are_not_lost() {
+    let open = |disk: &Disk, end| disk.open(TOPIC, OnDamage::OnlyReplica { uploaded_end: Offset(end) });
+    let disk = Disk::new(CLEAN);
+    disk.remove_segment(1);
+    let error = open(&disk, 20).err().unwrap().to_string();
+    assert!(error.contains("remove this segment and all earlier ones"), "{error}");
+    disk.remove_segment(0);
+    assert!(matches!(open(&disk, 19), Err(LogError::Damaged(_))));
+    let Opened { log, warnings, .. } = open(&disk, 20).unwrap();
+    assert_eq!((log.start_offset(), warnings.len()), (Offset(20), 1));
 }
 
 #[test]
@@ -426,7 +464,7 @@ fn a_topic_id_that_cannot_be_recognized_makes_no_empty_leader() {
     let disk = Disk::new(UNCHECKED);
     disk.spoil(&dir().join("partition.metadata"), Spoil::Cut);
     assert!(disk.is_damaged());
-    let Opened { log, warnings, .. } = disk.open(TOPIC, OnDamage::Tolerate).unwrap();
+    let Opened { log, warnings, .. } = disk.open(TOPIC, ONLY_REPLICA).unwrap();
     assert_eq!((log.end_offset(), warnings.len()), (Offset(60), 1));
 }
 

@@ -398,7 +398,7 @@ async fn a_directory_that_cannot_be_opened_is_offline_and_the_others_serve() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_only_replica_leads_without_its_first_segment_and_with_a_damaged_topic_id() {
+async fn the_only_replica_is_offline_until_the_loss_of_a_segment_is_accepted() {
     let files = FaultyFiles::new();
     let broker = TestBroker::start(&files).await;
     assert_eq!(broker.create("t", 1, &[("segment.bytes", "1048576")]).await, NONE);
@@ -412,9 +412,17 @@ async fn the_only_replica_leads_without_its_first_segment_and_with_a_damaged_top
     let dir = Path::new("/data/t-0");
     assert!(files.list(dir).unwrap().iter().any(|entry| entry.name.starts_with("segments.0.")));
     files.remove_file(&dir.join("00000000000000000000.log")).unwrap();
+    // This damage is repaired without an operator.
     files.flip(&dir.join("partition.metadata"), 25, 1).unwrap();
+    for _ in 0..2 {
+        let broker = TestBroker::start(&files).await;
+        assert_eq!(broker.fetch("t", 1).await.error_code, code(KafkaStorageError));
+        broker.stop().await;
+    }
+    let found = ottla_storage::mending::examine(&files, dir, ottla_protocol::ids::Offset(3)).unwrap();
+    ottla_storage::mending::mend(&files, dir, &found).unwrap();
     let broker = TestBroker::start(&files).await;
     assert_eq!(broker.produce("t", batch(1), -1).await, (NONE, 3));
-    assert_eq!(broker.fetch("t", 1).await.log_start_offset, 1);
+    assert_eq!(broker.fetch("t", 0).await.error_code, NONE);
     broker.stop().await;
 }

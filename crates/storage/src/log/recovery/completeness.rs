@@ -1,8 +1,10 @@
 //! Checks that no segment of a log is missing or outdated, before anything in its directory is changed. A leader that took a lost first
 //! segment for retention would have its followers delete those records, and one with a gap would have consumers skip them.
 //!
-//! The evidence is the log's [`SegmentList`]. Without one, a gap counts as a loss unless compaction may have caused it, and a first
-//! segment counts as lost if its index is still there.
+//! The evidence is the log's [`SegmentList`]. Without one, a gap counts as a loss unless compaction may have caused it. Where the list
+//! cannot tell, a segment counts as lost if its index is still there.
+//!
+//! The only replica of a partition is no exception: its log stays closed until an operator accepts the loss ([`crate::mending`]).
 
 use std::collections::BTreeSet;
 
@@ -12,7 +14,7 @@ use super::first_to_scan;
 use crate::files::Entry;
 use crate::log::store::SegmentStore;
 use crate::log::{DamagedRange, LogConfig, LogError, OnDamage, OpenFrom, RecoveryReport, SegmentList};
-use crate::names::{base_offset_of, segment_path};
+use crate::names::{orphaned_indexes, segment_path};
 use crate::segment::SegmentError;
 
 /// Checks the segments of `store`, which have not been read yet. `marked` are those that began before their predecessor was on disk.
@@ -38,25 +40,27 @@ pub(super) fn check(
         return Ok(());
     }
     if !store.segments.is_empty() {
-        if let Some(damage) = lost_beginning(store, entries, from) {
-            tolerate(damage, on_damage, report)?;
+        let orphans = orphaned_indexes(entries);
+        let is_uploaded = |damage: &DamagedRange| match on_damage {
+            OnDamage::OnlyReplica { uploaded_end } => damage.until.is_some_and(|until| until <= uploaded_end),
+            OnDamage::Refuse | OnDamage::CutEnd | OnDamage::Cut => false,
+        };
+        let beginning = lost_beginning(store, &orphans, from);
+        if let Some(damage) = beginning.clone().filter(|damage| !is_uploaded(damage)) {
+            return Err(LogError::Damaged(Box::new(damage)));
         }
-        check_gaps(store, marked, from, on_damage, report)?;
-    }
-    check_end(store, from, on_damage.at_end(), report)
-}
-
-/// Accepts a loss, with a warning, if the replica is the only one.
-fn tolerate(damage: DamagedRange, on_damage: OnDamage, report: &mut RecoveryReport) -> Result<(), LogError> {
-    match on_damage {
-        OnDamage::Refuse | OnDamage::CutEnd | OnDamage::Cut => Err(LogError::Damaged(Box::new(damage))),
-        OnDamage::Tolerate => {
-            report
-                .warnings
-                .push(format!("{damage}; there is no other replica, so the remaining records are served"));
-            Ok(())
+        if let Some(mut damage) = first_gap(store, marked, &orphans, from)? {
+            if is_uploaded(&damage) {
+                damage.why += "; the bucket has these records, so nothing is lost if you remove this segment and all earlier ones \
+                               instead of running `mend`";
+            }
+            return Err(LogError::Damaged(Box::new(damage)));
         }
+        report
+            .warnings
+            .extend(beginning.map(|damage| format!("{damage}; its records are read from the bucket")));
     }
+    check_end(store, on_damage.at_end(), report)
 }
 
 fn damage_at(
@@ -70,40 +74,40 @@ fn damage_at(
     DamagedRange { file, position: 0, from, until, why }
 }
 
-fn lost_beginning(store: &SegmentStore, entries: &[Entry], from: OpenFrom) -> Option<DamagedRange> {
+fn lost_beginning(store: &SegmentStore, orphans: &BTreeSet<Offset>, from: OpenFrom) -> Option<DamagedRange> {
     let first = store.segments.first_base();
-    let of = |extension| entries.iter().filter_map(move |entry| base_offset_of(&entry.name, extension));
-    // Retention renames a segment before its indexes.
-    let orphan = || of("index").find(|base| *base < first && !of("log.deleted").any(|gone| gone == *base));
-    let expected = store.listed.written.map(|list| list.first).or_else(orphan)?;
+    let expected = store.listed.written.map(|list| list.first).or(orphans.first().copied())?;
     let lost_from = expected.max(from.log_start_offset);
     let why = || "the segment is missing, although it was not deleted".to_owned();
     (lost_from < first).then(|| damage_at(store, expected, lost_from, Some(first), why()))
 }
 
 /// Compares the end of each closed segment with the beginning of the next.
-fn check_gaps(
-    store: &mut SegmentStore,
+fn first_gap(
+    store: &SegmentStore,
     marked: &BTreeSet<Offset>,
+    orphans: &BTreeSet<Offset>,
     from: OpenFrom,
-    on_damage: OnDamage,
-    report: &mut RecoveryReport,
-) -> Result<(), LogError> {
+) -> Result<Option<DamagedRange>, LogError> {
     let (closed, is_listed) = (store.segments.len() - 1, store.listed.written.is_some());
     let unscanned = if from.clean { closed } else { first_to_scan(store, from.recovery_point) };
-    // The scan finds gaps, too, but allows all of them in a compacted log, and tolerates none.
-    let count = if is_listed || on_damage == OnDamage::Tolerate { closed } else { unscanned };
+    // The scan finds gaps, too, but allows all of them in a compacted log.
+    let count = if is_listed { closed } else { unscanned };
     for index in 0..count {
         let (segment, next) = (&store.segments[index], store.segments[index + 1].base_offset);
         if marked.contains(&next) {
             break;
         }
-        if next <= store.listed.unbroken_from.max(from.log_start_offset) {
-            continue;
-        }
         let base_offset = segment.base_offset;
+        // The segment has to reach beyond this offset.
+        let must_pass = if next > store.listed.unbroken_from {
+            Some(next.plus(-1))
+        } else {
+            orphans.range(base_offset..next).next_back().copied()
+        };
+        let Some(must_pass) = must_pass.filter(|_| next > from.log_start_offset) else { continue };
         let damage = match segment.read_end() {
-            Ok((end, _)) if end < next => {
+            Ok((end, _)) if end <= must_pass => {
                 let why = "it is incomplete, or the segment after it is missing".to_owned();
                 DamagedRange {
                     position: segment.size_bytes,
@@ -119,16 +123,14 @@ fn check_gaps(
             Err(SegmentError::Io(error)) if crate::files::is_unreadable(&error) => continue,
             Err(error) => return Err(store.segment_error(segment, base_offset, error)),
         };
-        tolerate(damage, on_damage, report)?;
-        accept_gap(store, next)?;
+        return Ok(Some(damage));
     }
-    Ok(())
+    Ok(None)
 }
 
-/// Checks that the last segment of the list is there. The only replica continues behind all offsets that are known to have been assigned.
+/// Checks that the last segment of the list is there.
 fn check_end(
     store: &mut SegmentStore,
-    from: OpenFrom,
     on_damage: OnDamage,
     report: &mut RecoveryReport,
 ) -> Result<(), LogError> {
@@ -136,32 +138,8 @@ fn check_end(
     let Some(SegmentList { last, .. }) = store.listed.written.filter(|list| found < Some(list.last)) else {
         return Ok(());
     };
-    let mut damage = damage_at(store, last, last, None, "the last segment is missing".to_owned());
-    if on_damage != OnDamage::Tolerate || found.is_none() {
-        on_damage.handle(damage, report)?;
-        return store.remove_segment_list().map_err(list_error);
-    }
-    let end = last.max(from.recovery_point);
-    damage.why += &if from.clean {
-        format!(", and the log continues at offset {end}")
-    } else {
-        format!(
-            ", and the log continues at offset {end}, although the lost records may have had higher offsets"
-        )
-    };
-    tolerate(damage, on_damage, report)?;
-    accept_gap(store, end)?;
-    store.add_segment(end)
-}
-
-fn accept_gap(store: &mut SegmentStore, until: Offset) -> Result<(), LogError> {
-    match store.allow_gaps(until, until) {
-        // A full disk still serves reads. The next start reports the gap again.
-        Err(LogError::NoSpace) => store.gaps_below = until,
-        allowed => allowed?,
-    }
-    store.listed.unbroken_from = store.listed.unbroken_from.max(until);
-    Ok(())
+    on_damage.handle(damage_at(store, last, last, None, "the last segment is missing".to_owned()), report)?;
+    store.remove_segment_list().map_err(list_error)
 }
 
 pub(super) fn list_error(error: std::io::Error) -> LogError {

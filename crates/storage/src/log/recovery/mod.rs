@@ -55,7 +55,9 @@ impl OnDamage {
     /// Handles damage that was found: returns it as an error, or adds it to the report for the caller to cut.
     fn handle(self, damage: DamagedRange, report: &mut RecoveryReport) -> Result<(), LogError> {
         match self {
-            Self::Refuse | Self::CutEnd | Self::Tolerate => Err(LogError::Damaged(Box::new(damage))),
+            Self::Refuse | Self::CutEnd | Self::OnlyReplica { .. } => {
+                Err(LogError::Damaged(Box::new(damage)))
+            }
             Self::Cut => {
                 report.damage.get_or_insert(damage);
                 Ok(())
@@ -66,7 +68,7 @@ impl OnDamage {
     /// What to do about damage that no intact batch follows.
     fn at_end(self) -> Self {
         match self {
-            Self::Refuse | Self::Tolerate => self,
+            Self::Refuse | Self::OnlyReplica { .. } => self,
             Self::CutEnd | Self::Cut => Self::Cut,
         }
     }
