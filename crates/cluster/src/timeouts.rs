@@ -27,12 +27,18 @@ pub const RELAPSE_MS: i64 = 3_600_000;
 
 /// How long a leader refuses `acks=1` while a successor fetches the last records.
 pub const HANDOVER_DRAIN_MS: i64 = 3000;
-/// How long it refuses them after it has named its successor, if the controller does not respond.
+/// The same for a leader that is stopping or has a full disk, provided that a successor makes progress.
+pub const LEAVING_DRAIN_MS: i64 = 16_000;
+/// A successor makes progress if it has fetched records within this time. One response may need seconds on a slow link.
+pub const LEAVING_PROGRESS_MS: i64 = 5000;
+/// How long a leader refuses `acks=1` after it has named its successor, if the controller does not respond.
 pub const HANDOVER_ANSWER_MS: i64 = 5000;
 /// How long it accepts them in any case after a wait in vain, unless the handover is required.
 pub const HANDOVER_PAUSE_MS: i64 = 30_000;
 /// How long the controller waits for a leader's answer before it decides without it.
 pub const HANDOVER_OVERDUE_MS: i64 = 5000;
+/// The same for a leader that is stopping or has a full disk.
+pub const LEAVING_OVERDUE_MS: i64 = 18_000;
 
 // Sessions of brokers.
 
@@ -111,10 +117,11 @@ const fn ms(duration: Duration) -> i64 {
 const _: () = assert!(2 * SILENCE_MS + LINK_SETTLE_MS + HANDOVER_OVERDUE_MS < LAG_MS_MAX);
 // A leader that is alive answers before the controller decides without it.
 const _: () = assert!(SILENCE_MS < HANDOVER_DRAIN_MS && HANDOVER_DRAIN_MS < HANDOVER_OVERDUE_MS);
+const _: () = assert!(HANDOVER_DRAIN_MS < LEAVING_DRAIN_MS && LEAVING_DRAIN_MS < LEAVING_OVERDUE_MS);
 // A fault that persists is detected again before its broker has recovered.
 const _: () = assert!(2 * SILENCE_MS < RECOVERY_MS && SLOW_MS < RECOVERY_MS && RECOVERY_MS < RELAPSE_MS);
 // A stopping broker waits until its partitions have other leaders, even if it could not answer.
-const _: () = assert!(2 * HANDOVER_OVERDUE_MS < ms(CONTROLLED_SHUTDOWN_MAX));
+const _: () = assert!(LEAVING_OVERDUE_MS < ms(CONTROLLED_SHUTDOWN_MAX));
 // An election of the quorum expires no session, and abandons no handover.
 const _: () =
     assert!(3 * ELECTION_TIMEOUT_MS_MAX.cast_signed() < SESSION_MS && SESSION_MS < HANDOVER_ANSWER_MS);

@@ -115,10 +115,11 @@ impl Controller<'_> {
             return Err((ErrorCode::InvalidReplicaAssignment, text));
         }
         let mut change = self.change_of(topic, number, partition);
+        let (Revert { mut replicas, mut isr }, leader) = (reverted, partition.leader);
+        let awaits_handover = !replicas.contains(&leader) && change.can_hand_over();
         // With an empty ISR the election chooses a leader outside of it, and makes that one the only member.
         change.set_election(if is_unclean { Election::Unclean } else { self.election_for(topic) });
-        let Revert { replicas, isr } = reverted;
-        let moves_back = if allows_unclean {
+        let moves_back = if allows_unclean && !awaits_handover {
             // Without a leader to elect, the ISR would be left with replicas that the partition no longer has.
             !partition.isr.iter().any(|id| replicas.contains(id))
                 && !replicas.iter().any(|id| change.can_lead(*id))
@@ -129,7 +130,11 @@ impl Controller<'_> {
             // The partition moves back: new replicas that have everything go when the old ones have caught up.
             change.set_replicas(start(partition, &replicas));
         } else {
-            change.set_replicas(Reassignment { replicas, isr, adding: Vec::new(), removing: Vec::new() });
+            // A new replica that leads is removed by its handover. The other new ones are removed now.
+            let leaving = if awaits_handover { vec![leader] } else { Vec::new() };
+            replicas.extend(&leaving);
+            isr.extend(&leaving);
+            change.set_replicas(Reassignment { replicas, isr, adding: leaving.clone(), removing: leaving });
         }
         Ok(change.record())
     }

@@ -55,7 +55,7 @@ impl Controller<'_> {
         if broker.in_controlled_shutdown {
             soft_state.handle_handing_over(id, self.leads_any(id), context.index - 1);
         }
-        let next = self.next_state(&broker, request, is_stale, soft_state);
+        let next = self.next_state(&broker, request, is_stale, soft_state, now_ms);
         match next {
             ControlState::Fenced | ControlState::ShutdownNow if !broker.fenced => {
                 records.extend(self.fence(&broker))
@@ -99,6 +99,7 @@ impl Controller<'_> {
         request: &BrokerHeartbeatRequest,
         is_stale: bool,
         soft_state: &SoftState,
+        now_ms: i64,
     ) -> ControlState {
         let (shut_down, caught_up) =
             (request.want_shut_down, request.current_metadata_offset >= broker.epoch);
@@ -109,17 +110,17 @@ impl Controller<'_> {
             (true, true, _) | (false, true, true) => ControlState::ShutdownNow,
             (true, false, false) if caught_up => ControlState::Unfenced,
             (true | false, false, true) | (true, false, false) => ControlState::Fenced,
-            (false, true, false) => self.controlled_shutdown(broker, soft_state),
+            (false, true, false) => self.controlled_shutdown(broker, soft_state, now_ms),
             // A controlled shutdown cannot be cancelled.
             (false, false, false) if broker.in_controlled_shutdown => {
-                self.controlled_shutdown(broker, soft_state)
+                self.controlled_shutdown(broker, soft_state, now_ms)
             }
             (false, false, false) => ControlState::Unfenced,
         }
     }
 
-    fn controlled_shutdown(&self, broker: &BrokerImage, soft_state: &SoftState) -> ControlState {
-        let done = !self.leads_any(broker.id) && soft_state.is_move_known(&self.image, broker.id);
+    fn controlled_shutdown(&self, broker: &BrokerImage, soft_state: &SoftState, now_ms: i64) -> ControlState {
+        let done = !self.leads_any(broker.id) && soft_state.is_move_known(&self.image, broker.id, now_ms);
         if done { ControlState::ShutdownNow } else { ControlState::ControlledShutdown }
     }
 

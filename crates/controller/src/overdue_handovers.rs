@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_cluster::image::MetadataRecord;
-use ottla_cluster::timeouts::HANDOVER_OVERDUE_MS;
+use ottla_cluster::timeouts::{HANDOVER_OVERDUE_MS, LEAVING_OVERDUE_MS};
 use ottla_protocol::ids::{LeaderEpoch, Uuid};
 
 use super::{Controller, Outcome, TickEvent};
@@ -26,7 +26,10 @@ impl Controller<'_> {
                 let key = (topic.id, number, partition.leader_epoch, partition.handover.is_required);
                 let since_ms = before.get(&key).copied().unwrap_or(now_ms);
                 open.insert(key, since_ms);
-                if now_ms - since_ms >= HANDOVER_OVERDUE_MS {
+                // Such a leader answers late if its successors have much to fetch.
+                let is_leaving = self.image.serving_epoch(partition.leader).is_none()
+                    || partition.is_full_on(partition.leader);
+                if now_ms - since_ms >= if is_leaving { LEAVING_OVERDUE_MS } else { HANDOVER_OVERDUE_MS } {
                     let mut change = self.change_of(topic, number, partition);
                     if partition.handover.is_required {
                         *forced.entry(partition.leader).or_default() += 1;

@@ -296,7 +296,8 @@ impl<'a> PartitionChange<'a> {
     }
 
     fn is_kept_out(&self, id: BrokerId) -> bool {
-        self.routes().is_kept_out(id, self.leader, &self.lasting_members()) && !self.reassignment().awaits(id)
+        self.routes().is_kept_out(id, self.leader, &self.lasting_members())
+            && !self.reassignment().awaits(id, self.partition.leader)
     }
 
     /// A leader that has just been replaced for its links leaves as well, but may return at once. Nobody has tested its link to the new
@@ -313,7 +314,7 @@ impl<'a> PartitionChange<'a> {
             && self.isr.contains(&former)
             && self.image.degradation(former).is_some_and(|it| it.cause.is_link())
             && self.routes().can_spare(former, self.leader, &self.lasting_members())
-            && !self.reassignment().awaits(former)
+            && !self.reassignment().awaits(former, former)
         {
             self.leave_isr(former);
             leaving.push(former);
@@ -505,8 +506,10 @@ impl<'a> PartitionChange<'a> {
         if self.keeps_leader && goes(&self.partition.leader) {
             return;
         }
-        if let Some((replicas, isr)) =
-            self.reassignment().completed().filter(|(staying, _)| !self.needs_others_than(staying))
+        if let Some((replicas, isr)) = self
+            .reassignment()
+            .completed(self.partition.leader)
+            .filter(|(staying, _)| !self.needs_others_than(staying))
         {
             let (adding, removing) = (Vec::new(), Vec::new());
             self.set_replicas(Reassignment { replicas, isr, adding, removing });

@@ -50,7 +50,7 @@ impl Reassignment {
     /// Replicas and ISR after the reassignment; `None` until it can end. All added replicas have to be in sync, and the ISR must not
     /// become empty without the removed ones. If the number of replicas decreases, all remaining ones have to be in sync: otherwise the
     /// last copies of some records might be deleted.
-    pub(super) fn completed(&self) -> Option<(Vec<BrokerId>, Vec<BrokerId>)> {
+    pub(super) fn completed(&self, leader: BrokerId) -> Option<(Vec<BrokerId>, Vec<BrokerId>)> {
         if self.adding.is_empty() && self.removing.is_empty() {
             return None;
         }
@@ -58,12 +58,15 @@ impl Reassignment {
             ids.iter().copied().filter(|id| !self.removing.contains(id)).collect()
         };
         let (replicas, isr) = (without(&self.replicas), without(&self.isr));
-        let is_done = replicas.iter().all(|id| isr.contains(id) || !self.awaits(*id));
+        let is_done = replicas.iter().all(|id| isr.contains(id) || !self.awaits(*id, leader));
         (is_done && !isr.is_empty() && !replicas.is_empty()).then_some((replicas, isr))
     }
 
-    /// Whether a replica has to be in sync for the reassignment to end.
-    pub(super) fn awaits(&self, id: BrokerId) -> bool {
+    /// Whether a replica has to be in sync for the reassignment to end. None has to if it is cancelled except for the leader's handover.
+    pub(super) fn awaits(&self, id: BrokerId, leader: BrokerId) -> bool {
+        if self.adding == [leader] && self.removing == [leader] {
+            return false;
+        }
         let added = self.adding.iter().filter(|id| !self.removing.contains(id)).count();
         !self.removing.contains(&id) && (self.adding.contains(&id) || added < self.removing.len())
     }

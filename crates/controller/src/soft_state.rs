@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cluster::image::{BrokerImage, MetadataImage};
 use ottla_cluster::limits::BROKER_CONNECTIONS_MAX;
-use ottla_cluster::timeouts::{CONTROLLER_STALL_MS, RECONNECT_MS};
+use ottla_cluster::timeouts::{CONTROLLER_STALL_MS, RECONNECT_MS, SILENCE_MS};
 use ottla_protocol::ids::BrokerId;
 
 use super::Settings;
@@ -220,13 +220,14 @@ impl SoftState {
         }
     }
 
-    /// Whether all brokers that serve have read that leadership moved away from `id`.
-    pub(super) fn is_move_known(&self, image: &MetadataImage, id: BrokerId) -> bool {
+    /// Whether all brokers that serve have read that leadership moved away from `id`. Silent brokers do not count: with a long session
+    /// timeout, a single stalled one would delay every stop.
+    pub(super) fn is_move_known(&self, image: &MetadataImage, id: BrokerId, now_ms: i64) -> bool {
         let moved = self.sessions.get(&id).and_then(|session| session.shutdown_index);
         let Some(moved) = moved else { return true };
         let serving = image.brokers().filter(|broker| !broker.fenced && broker.id != id);
         let mut sessions = serving.filter_map(|broker| self.sessions.get(&broker.id));
-        sessions.all(|session| session.metadata_index >= moved)
+        sessions.all(|session| session.metadata_index >= moved || now_ms - session.heard_ms > 2 * SILENCE_MS)
     }
 
     /// Unfenced brokers whose sessions have expired. If the controller's own process was stalled, heartbeats may still wait to be read:

@@ -1,6 +1,7 @@
 //! UnregisterBroker: removes a broker that will not come back.
 
-use ottla_cluster::image::MetadataRecord;
+use ottla_cluster::features::{HANDOVER_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::image::{MetadataRecord, PartitionImage};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::records::UnregisterBrokerRecord;
 use ottla_protocol::generated::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
@@ -14,6 +15,9 @@ impl Controller<'_> {
     /// Removes the registration. The broker's replicas stay assigned to it, but leave every ISR of which they are not the last member. If
     /// the broker does come back, it is unknown whether it had stopped cleanly: topics that keep acknowledged records in memory only no
     /// longer wait for it.
+    ///
+    /// The request is refused while the broker is running and leads a partition that another replica would take over: without a
+    /// registration it could not hand over, and the records that only it has would be lost.
     pub fn unregister_broker(
         &mut self,
         request: &UnregisterBrokerRequest,
@@ -21,13 +25,20 @@ impl Controller<'_> {
     ) -> Outcome<UnregisterBrokerResponse> {
         let id = BrokerId(request.broker_id);
         let Some(broker) = self.image.broker(id).cloned() else {
-            let response = UnregisterBrokerResponse {
-                error_code: ErrorCode::BrokerIdNotRegistered.code(),
-                error_message: Some(Str::from(format!("Broker ID {id} is not currently registered"))),
-                ..UnregisterBrokerResponse::default()
-            };
-            return Outcome { records: Vec::new(), response };
+            return refused(
+                ErrorCode::BrokerIdNotRegistered,
+                format!("Broker ID {id} is not currently registered"),
+            );
         };
+        let needs_handover = |it: &PartitionImage| it.leader == id && it.isr.len() + it.eligible.len() > 1;
+        if self.image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL
+            && self.image.topics().any(|topic| topic.partitions.iter().any(|it| needs_handover(it)))
+        {
+            return refused(
+                ErrorCode::InvalidRequest,
+                format!("Broker {id} is running and leads partitions. Stop it first."),
+            );
+        }
         soft_state.forget(id);
         let record = UnregisterBrokerRecord {
             broker_id: id.0,
@@ -51,4 +62,11 @@ impl Controller<'_> {
         }
         Outcome { records, response: UnregisterBrokerResponse::default() }
     }
+}
+
+fn refused(error: ErrorCode, why: String) -> Outcome<UnregisterBrokerResponse> {
+    let (error_code, error_message) = (error.code(), Some(Str::from(why)));
+    let response =
+        UnregisterBrokerResponse { error_code, error_message, ..UnregisterBrokerResponse::default() };
+    Outcome { records: Vec::new(), response }
 }

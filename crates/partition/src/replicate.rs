@@ -389,6 +389,11 @@ impl LeaderSide<'_> {
         inner.core.after_isr_change();
     }
 
+    /// See [`Replica::handle_follower_served`].
+    pub fn handle_follower_served(&self, id: BrokerId, at_ms: i64) {
+        self.state.lock().core.replica.handle_follower_served(id, at_ms);
+    }
+
     /// Time has passed. False if further ticks would change nothing: [`ReplicationObserver::wants_ticks`] is called when that changes.
     ///
     /// [`ReplicationObserver::wants_ticks`]: crate::observers::ReplicationObserver::wants_ticks

@@ -75,7 +75,7 @@ impl<'a> Ongoing<'a> {
         if !self.between_brokers.is_empty() {
             admin.cancel_reassignments(&self.between_brokers).await?;
             if !reassignments(admin, self.topics).await?.is_empty() {
-                let text = "some partitions move back first, since too few of their old replicas have all records: `ottla topic move` shows them";
+                let text = "some partitions are still moving back, until their old replicas have all records: `ottla topic move` shows them";
                 observer(Event::Remark(text.to_owned()));
             }
         }

@@ -327,8 +327,8 @@ impl Lifecycle {
     }
 
     /// Hands leadership over to other brokers, if there are any, and waits for that, but not forever.
-    pub async fn controlled_shutdown(&self, image: &MetadataImage) {
-        if !self.has_others(image) || *self.state.borrow() != BrokerState::Serving {
+    pub async fn controlled_shutdown(&self, image: watch::Receiver<Arc<MetadataImage>>) {
+        if !self.has_others(&image.borrow()) || *self.state.borrow() != BrokerState::Serving {
             return;
         }
         let started = Instant::now();
@@ -338,6 +338,8 @@ impl Lifecycle {
         let is_told = |state: &BrokerState| !matches!(state, BrokerState::Serving | BrokerState::Fenced);
         let told = state.wait_for(is_told);
         let took_ms = |started: Instant| started.elapsed().as_millis();
+        let leads =
+            || image.borrow().topics().any(|topic| topic.partitions.iter().any(|it| it.leader == self.id));
         match tokio::time::timeout(CONTROLLED_SHUTDOWN_MAX, told).await {
             Ok(Ok(state)) if *state != BrokerState::MayStop => {
                 tracing::warn!(
@@ -346,9 +348,13 @@ impl Lifecycle {
                 );
             }
             Ok(_) => tracing::info!(took_ms = took_ms(started), "other brokers lead now"),
+            Err(_) if !leads() => tracing::warn!(
+                waited_ms = took_ms(started),
+                "other brokers lead now, but not all brokers have confirmed that in time; stopping anyway"
+            ),
             Err(_) => tracing::warn!(
                 waited_ms = took_ms(started),
-                "the controller did not move all leadership to other brokers in time; stopping anyway"
+                "the controller did not move all leadership to other brokers in time; stopping anyway, so the last records with acks=0 or acks=1 may be lost"
             ),
         }
     }

@@ -169,8 +169,13 @@ mod tests {
             Arc::new(TopicSettings { log, durability, flush_messages: i64::MAX, flush_ms: i64::MAX });
         let key = PartitionKey { topic: "t".into(), topic_id: Uuid([7; 16]), index: 0 };
         let partition = Partition::new(key, BrokerId(1), settings, logs.clone(), fixtures::observer(logs));
-        let proposal =
-            Proposal { leader_epoch: LeaderEpoch(0), partition_epoch: 0, isr: Vec::new(), handover: None };
+        let proposal = Proposal {
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: 0,
+            isr: Vec::new(),
+            objection: None,
+            handover: None,
+        };
         let outbox = Outbox::default();
         for _ in 0..=PROPOSALS_MAX {
             outbox.propose(&partition, proposal.clone());

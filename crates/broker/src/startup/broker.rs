@@ -254,7 +254,7 @@ impl Broker {
         if self.state.config.controlled_shutdown_enable {
             // After the handover, the audit topic may have too few replicas.
             self.state.audit_topic.flush().await;
-            self.lifecycle.controlled_shutdown(&self.state.image()).await;
+            self.lifecycle.controlled_shutdown(self.state.controller.images()).await;
         }
         self.stop_at_once().await;
     }

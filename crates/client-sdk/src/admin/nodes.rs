@@ -168,7 +168,8 @@ impl Admin {
     /// Unregisters a broker that will not return. Its replicas stay assigned to it until they are moved.
     ///
     /// # Errors
-    /// [`Error::Refused`] with `BrokerIdNotRegistered`.
+    /// [`Error::Refused`] with `BrokerIdNotRegistered`, or with `InvalidRequest` while the broker is running and leads replicated
+    /// partitions.
     pub async fn unregister_broker(&self, id: i32) -> Result<(), Error> {
         let request = UnregisterBrokerRequest { broker_id: id, ..UnregisterBrokerRequest::default() };
         let judge = |response: &UnregisterBrokerResponse| {

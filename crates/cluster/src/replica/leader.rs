@@ -109,6 +109,8 @@ pub struct Proposal {
     pub isr: Vec<(BrokerId, i64)>,
     /// Set if this answers a request to hand over. The ISR is then the present one.
     pub handover: Option<HandoverAnswer>,
+    /// Set if the leader yields to the only member because of this objection.
+    pub objection: Option<Objection>,
 }
 
 /// The controller's answer to a proposal.
@@ -147,6 +149,8 @@ struct Follower {
     caught_up_ms: Option<i64>,
     /// The last time at which its log was found to have grown.
     advanced_ms: Option<i64>,
+    /// The last time at which it was sent records of any partition; see [`Replica::handle_follower_served`].
+    served_ms: Option<i64>,
     /// When and from which offset it has first fetched in this leadership.
     first_fetch: Option<(i64, Offset)>,
     /// Until when it may not join the ISR although it has caught up. Empty responses pass a link that loses large packets.
@@ -298,6 +302,7 @@ impl LeaderState {
             matches: false,
             caught_up_ms,
             advanced_ms: None,
+            served_ms: None,
             first_fetch: None,
             probation_end_ms: None,
             lags: true,
@@ -431,6 +436,7 @@ impl LeaderState {
             partition_epoch: self.leadership.partition_epoch,
             isr: isr.into_iter().map(|id| (id, epoch_of(id))).collect(),
             handover: None,
+            objection: None,
         };
         if ARE_CHECKED {
             self.assert_may_propose(&proposal, high_watermark, context.measure);
@@ -711,7 +717,7 @@ impl Replica {
         state.update_comparison(now_ms, serving);
         self.is_log_confirmed |= !state.is_comparing();
         state.update_lags(now_ms, &context);
-        let answer = state.hand_over(now_ms, self.high_watermark);
+        let answer = state.hand_over(now_ms, self.high_watermark, serving);
         let proposed = answer.or_else(|| state.propose(now_ms, self.high_watermark, &context));
         let committed = self.advance().then_some(Action::Committed(self.high_watermark));
         committed.into_iter().chain(proposed).collect()

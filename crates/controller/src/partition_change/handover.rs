@@ -54,7 +54,7 @@ impl PartitionChange<'_> {
     }
 
     /// Whether the leader is running, has its whole log, and has yet to name its successor.
-    fn can_hand_over(&self) -> bool {
+    pub(crate) fn can_hand_over(&self) -> bool {
         let leader = self.partition.leader;
         let directory = self.directory(leader);
         self.image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL

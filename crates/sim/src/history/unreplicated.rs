@@ -3,7 +3,7 @@
 //! * The leader has crashed, or its disk has failed.
 //! * The leader was cut off from the controller before it could know that it was replaced.
 //! * No successor could fetch the record, and the leader has reported that.
-//! * The change is not a handover: an operator has forced it, or has removed the leader's replica at once.
+//! * The change is not a handover: an operator has forced it.
 //!
 //! A leader that was stalled knows that it may have been replaced, so it has no such excuse when it resumes. That does not apply
 //! to the only in-sync or eligible replica: nothing but an unclean election can replace it.
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use ottla_cluster::image::{MetadataImage, PartitionImage};
 use ottla_cluster::replica::HandoverAnswer;
-use ottla_cluster::timeouts::{HANDOVER_ANSWER_MS, HANDOVER_OVERDUE_MS};
+use ottla_cluster::timeouts::{HANDOVER_ANSWER_MS, HANDOVER_OVERDUE_MS, LEAVING_OVERDUE_MS};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::History;
@@ -120,8 +120,11 @@ impl History {
         let older_than = |since_us: Option<u64>, limit_ms: i64| {
             since_us.is_some_and(|since_us| env.now_us - since_us >= 1000 * limit_ms.unsigned_abs())
         };
+        let is_leaving =
+            self.image.serving_epoch(before.leader).is_none() || before.is_full_on(before.leader);
+        let overdue_ms = if is_leaving { LEAVING_OVERDUE_MS } else { HANDOVER_OVERDUE_MS };
         let is_cut_off = older_than(known.named_us, HANDOVER_ANSWER_MS)
-            || (before.handover.is_required && older_than(known.asked_us, HANDOVER_OVERDUE_MS));
+            || (before.handover.is_required && older_than(known.asked_us, overdue_ms));
         if is_cut_off {
             return env.trace.count("handovers without an answer");
         }
@@ -156,16 +159,12 @@ impl History {
     }
 }
 
-/// Whether the former leader could not have handed over: it is fenced, has lost its log or part of it, has no successor, or
-/// its replica was removed by the cancellation of a reassignment.
+/// Whether the former leader could not have handed over: it is fenced, has lost its log or part of it, or has no successor.
 fn is_failover(image: &MetadataImage, before: &PartitionImage, now: &PartitionImage) -> bool {
     let former = before.leader;
     let has_log = image.broker(former).is_some_and(|it| {
         !it.fenced && (now.is_full_on(former) || it.has_directory(now.directory_on(former)))
     });
     let has_yielded = now.isr == [now.leader] && !before.handover.successors.contains(&now.leader);
-    !has_log
-        || now.leader.0 < 0
-        || has_yielded
-        || (before.adding.contains(&former) && !now.replicas.contains(&former))
+    !has_log || now.leader.0 < 0 || has_yielded
 }

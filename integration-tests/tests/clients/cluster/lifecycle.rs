@@ -89,12 +89,13 @@ fn a_broker_that_was_unregistered_comes_back() {
     cluster.brokers[2].wait_ready();
     history.wait_for_full_isrs();
 
-    unregister(&cluster.brokers[0], 2);
+    // It leads nothing since its restart. A broker that leads has to be stopped first.
+    unregister(&cluster.brokers[0], 3);
     wait_until(WAIT, "it to register anew", || {
-        cluster.brokers[1].log_text().contains("registering anew").then_some(())
+        cluster.brokers[2].log_text().contains("registering anew").then_some(())
     });
     history.wait_for_full_isrs();
-    cluster.brokers[1].wait_ready();
+    cluster.brokers[2].wait_ready();
     history.wait_for_progress();
 
     // Its first stop was controlled, and moved its leaderships. Now that is turned off, and the other nodes have to

@@ -9,7 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_broker_node::membership::controller_client::ControllerClient;
-use ottla_cluster::replica::{HandoverAnswer, Proposal, ProposalAnswer, ProposalError};
+use ottla_cluster::image::MetadataImage;
+use ottla_cluster::replica::{HandoverAnswer, Objection, Proposal, ProposalAnswer, ProposalError};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_partition::{
@@ -89,12 +90,19 @@ pub(super) async fn propose(shared: Arc<Shared>, controller: Arc<dyn IsrControll
 
 /// Logs a change of the leader that needs the operator's attention.
 fn report_handover(shared: &Shared, partition: &Partition, proposal: &Proposal) {
-    if let Some(successor) = proposal.successor_of(shared.me) {
-        tracing::warn!(
+    match proposal.successor_of(shared.me).zip(proposal.objection) {
+        Some((successor, Objection::CommittedRecords)) => tracing::warn!(
             partition = %partition.key(),
             %successor,
-            "handing over the leadership: a follower has records that this replica lacks; unless this machine has lost power, check its disk"
-        );
+            "handing over the leadership: a follower has committed records that this replica lacks; unless this machine has lost power, check its disk"
+        ),
+        // This is normal after a restart of the whole cluster: the last leader may have records that were never committed.
+        Some((successor, Objection::LongerLog)) => tracing::info!(
+            partition = %partition.key(),
+            %successor,
+            "handing over the leadership to a follower that has a longer log"
+        ),
+        None => {}
     }
     if let Some(HandoverAnswer { next_leader, lost }) =
         proposal.handover.as_ref().filter(|it| !it.lost.is_empty())
@@ -106,7 +114,7 @@ fn report_handover(shared: &Shared, partition: &Partition, proposal: &Proposal) 
             first_offset = lost.start.0,
             last_offset = lost.end.0 - 1,
             "records that were written with acks=0 or acks=1 are lost: this broker had to hand over the partition, and no replica \
-             could fetch them"
+             fetched them in time"
         );
     }
 }
@@ -204,9 +212,23 @@ pub(super) async fn tick(shared: Arc<Shared>, topics: Arc<Topics>) {
         }
         next = Instant::now() + TICK;
         ticking.extend(shared.observer.outbox.take_ticking());
+        report_progress_of_successors(&shared, &image, &ticking);
         let serving = |id| image.serving_epoch(id);
         let steady_ms = clock::steady_ms();
         ticking.retain(|partition| partition.as_leader().tick(&serving, steady_ms));
+    }
+}
+
+/// Tells the leaders that have to hand over when their successors were last sent records.
+fn report_progress_of_successors(shared: &Shared, image: &MetadataImage, partitions: &[Arc<Partition>]) {
+    for partition in partitions {
+        let request = image.partition(partition.key().topic_id, partition.key().index).map(|it| &it.handover);
+        for id in request.iter().filter(|it| it.is_required).flat_map(|it| &it.successors) {
+            let served_ms = shared.served_ms().get(id).copied();
+            if let Some(at_ms) = served_ms {
+                partition.as_leader().handle_follower_served(*id, at_ms);
+            }
+        }
     }
 }
 
@@ -225,7 +247,7 @@ mod tests {
     use std::task::{Context, Waker};
 
     use ottla_broker_node::config::{BrokerConfig, StaticSettings};
-    use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord};
+    use ottla_cluster::image::{MetadataDelta, MetadataRecord};
     use ottla_cluster::replica::FollowerFetch;
     use ottla_partition::read::ReadLimits;
     use ottla_protocol::generated::records::{

@@ -41,6 +41,7 @@ impl Followers {
 /// A follower's fetch in progress.
 pub struct FollowerWait {
     partitions: Arc<Partitions>,
+    follower: BrokerId,
     parked: ParkedFetch,
     max_wait: Duration,
     deadline: Option<Pin<Box<tokio::time::Sleep>>>,
@@ -61,12 +62,13 @@ pub fn handle(
         partitions.partition(topic, index)
     };
     let parked = followers.sessions.handle(request, &image, find)?;
+    let follower = BrokerId(request.replica_state.replica_id);
     if !request.rack_id.is_empty() {
         let until_ms = clock::steady_ms() + i64::from(request.max_wait_ms) + SILENCE_MS_MAX;
-        followers.serves_until_ms().insert(BrokerId(request.replica_state.replica_id), until_ms);
+        followers.serves_until_ms().insert(follower, until_ms);
     }
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    Ok(FollowerWait { partitions: partitions.clone(), parked, max_wait, deadline: None })
+    Ok(FollowerWait { partitions: partitions.clone(), follower, parked, max_wait, deadline: None })
 }
 
 impl Future for FollowerWait {
@@ -84,6 +86,9 @@ impl Future for FollowerWait {
             }
             if let Some(answer) = answer {
                 self.partitions.metrics.replication.replicated_bytes.add(answer.bytes as u64);
+                if answer.bytes > 0 {
+                    self.partitions.replication.shared.served_ms().insert(self.follower, clock::steady_ms());
+                }
                 return Poll::Ready(answer);
             }
             if self.parked.poll_ready(context.waker()) {

@@ -83,6 +83,8 @@ struct Shared {
     served_anew_at: AtomicI64,
     /// Guards nothing else.
     links: Mutex<BrokerLinks>,
+    /// When each follower was last sent records, by the steady clock. Guards nothing else.
+    served_ms: Mutex<BTreeMap<BrokerId, i64>>,
     leader_throttle: Throttle,
     follower_throttle: Throttle,
     metrics: Arc<Metrics>,
@@ -134,6 +136,10 @@ impl Shared {
     fn broker_epoch(&self) -> i64 {
         self.broker_epoch.load(Ordering::Relaxed)
     }
+
+    fn served_ms(&self) -> MutexGuard<'_, BTreeMap<BrokerId, i64>> {
+        self.served_ms.lock().expect("no code panics while it holds the times of the followers")
+    }
 }
 
 impl Replication {
@@ -161,6 +167,7 @@ impl Replication {
             image,
             served_anew_at,
             links: Mutex::new(BrokerLinks::new(SILENCE_MS)),
+            served_ms: Mutex::default(),
             leader_throttle: Throttle::new(),
             follower_throttle: Throttle::new(),
             metrics,

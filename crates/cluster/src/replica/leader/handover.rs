@@ -9,6 +9,10 @@
 //!
 //! If no successor fetches the records in time, the leader declines and continues, unless the handover is required.
 //! Then it names the successor with the longest log, and the proposal says which records are lost.
+//!
+//! A leader that is stopping or has a full disk waits longer before it gives records up: for as long as a successor makes
+//! progress, within the time that a controlled shutdown may take. Progress in any partition of this broker counts, since a
+//! follower with a large backlog fetches its partitions in turn.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -17,8 +21,11 @@ use ottla_protocol::ids::{BrokerId, Offset};
 
 use super::{Action, LeaderState, Proposal};
 use crate::planted::{Bug, planted};
-use crate::replica::{Replica, Role};
-use crate::timeouts::{HANDOVER_ANSWER_MS, HANDOVER_DRAIN_MS, HANDOVER_PAUSE_MS, SILENCE_MS};
+use crate::replica::{Replica, Role, Serving};
+use crate::timeouts::{
+    HANDOVER_ANSWER_MS, HANDOVER_DRAIN_MS, HANDOVER_PAUSE_MS, LEAVING_DRAIN_MS, LEAVING_PROGRESS_MS,
+    SILENCE_MS,
+};
 
 /// A leader's answer to the controller's request to hand over.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +83,12 @@ impl HandoverState {
 
 impl LeaderState {
     /// Takes the next step of a handover. Called after every input that has a time.
-    pub(super) fn hand_over(&mut self, now_ms: i64, high_watermark: Offset) -> Option<Action> {
+    pub(super) fn hand_over(
+        &mut self,
+        now_ms: i64,
+        high_watermark: Offset,
+        serving: Serving<'_>,
+    ) -> Option<Action> {
         let (request, phase) = (&self.leadership.handover, self.handover.phase);
         if self.proposal.is_some() {
             return match phase {
@@ -113,7 +125,7 @@ impl LeaderState {
         let is_doubtful = |id: BrokerId| request.is_required && !self.leadership.isr.contains(&id);
         let awaited = successors()
             .find(|id| end_of(*id) >= owed || (may_wait && (is_fetching(*id) || is_doubtful(*id))));
-        if awaited.is_some_and(|id| end_of(id) < owed) {
+        if awaited.map_or_else(|| self.waits_before_leaving(now_ms, serving), |id| end_of(id) < owed) {
             if !self.handover.is_draining() {
                 self.handover.phase = Phase::Draining(now_ms);
             }
@@ -132,6 +144,23 @@ impl LeaderState {
         (self.handover.declined_in != Some(self.leadership.partition_epoch)).then(|| self.decline())
     }
 
+    /// Whether a leader that cannot stay keeps waiting, although no successor has its records yet.
+    fn waits_before_leaving(&self, now_ms: i64, serving: Serving<'_>) -> bool {
+        let request = &self.leadership.handover;
+        let is_leaving = serving(self.me).is_none() || self.leadership.kept_out.contains(&self.me);
+        let waited_ms = match self.handover.phase {
+            Phase::Draining(since_ms) => now_ms - since_ms,
+            Phase::Serving | Phase::Proposed(_) | Phase::Answered => 0,
+        };
+        let makes_progress = |id: &BrokerId| {
+            let last_ms = self.followers.get(id).and_then(|it| it.advanced_ms.max(it.served_ms));
+            last_ms.is_some_and(|at_ms| now_ms - at_ms < LEAVING_PROGRESS_MS)
+        };
+        // The progress in other partitions is reported only after the wait has begun.
+        let is_promising = waited_ms < SILENCE_MS || request.successors.iter().any(makes_progress);
+        request.is_required && is_leaving && is_promising && waited_ms < LEAVING_DRAIN_MS
+    }
+
     fn decline(&mut self) -> Action {
         self.handover.phase = Phase::Serving;
         self.handover.declined_in = Some(self.leadership.partition_epoch);
@@ -144,6 +173,7 @@ impl LeaderState {
             partition_epoch: self.leadership.partition_epoch,
             isr: self.leadership.isr.iter().map(|id| (*id, -1)).collect(),
             handover: Some(answer),
+            objection: None,
         };
         self.proposal = Some(proposal.clone());
         Action::Propose(proposal)
@@ -157,6 +187,15 @@ impl Replica {
     pub fn handle_acknowledged(&mut self, end: Offset) {
         if let Role::Leader(state) = &mut self.role {
             state.handover.acknowledged_end = end;
+        }
+    }
+
+    /// This broker has last sent records of any partition to the follower `id` at `at_ms`. Needed only during a required handover.
+    pub fn handle_follower_served(&mut self, id: BrokerId, at_ms: i64) {
+        if let Role::Leader(state) = &mut self.role
+            && let Some(follower) = state.followers.get_mut(&id)
+        {
+            follower.served_ms = Some(at_ms);
         }
     }
 

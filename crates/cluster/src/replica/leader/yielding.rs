@@ -114,6 +114,7 @@ impl Replica {
             partition_epoch: state.leadership.partition_epoch,
             isr: vec![(fetch.id, fetch.broker_epoch)],
             handover: None,
+            objection: fetch.objection,
         };
         state.proposal = Some(proposal.clone());
         (accepted, vec![Action::Propose(proposal)])

@@ -2,15 +2,21 @@
 
 use super::*;
 use crate::image::Handover;
-use crate::timeouts::{HANDOVER_ANSWER_MS, HANDOVER_DRAIN_MS, HANDOVER_PAUSE_MS, PROBATION_MS, SILENCE_MS};
+use crate::timeouts::{
+    HANDOVER_ANSWER_MS, HANDOVER_DRAIN_MS, HANDOVER_PAUSE_MS, LEAVING_DRAIN_MS, LEAVING_PROGRESS_MS,
+    PROBATION_MS, SILENCE_MS,
+};
 
 const ALL_SERVE: Serving<'static> = &|_| Some(7);
 
-struct Leader(Replica);
+const LEADER_STOPS: Serving<'static> = &|id| (id != BrokerId(1)).then_some(7);
+
+struct Leader(Replica, Serving<'static>);
 
 impl Leader {
     fn new() -> Self {
-        let mut leader = Self(Replica::new(BrokerId(1), Durability::Durable, progress(0, 0), Offset(0)));
+        let mut leader =
+            Self(Replica::new(BrokerId(1), Durability::Durable, progress(0, 0), Offset(0)), ALL_SERVE);
         leader.0.handle_lead(leadership(&[1, 2, 3], 2));
         leader.0.handle_local_progress(progress(10, 10));
         leader.0.handle_acknowledged(Offset(10));
@@ -21,6 +27,12 @@ impl Leader {
     fn asked(is_required: bool) -> Self {
         let mut leader = Self::new();
         leader.ask(is_required);
+        leader
+    }
+
+    fn stopping() -> Self {
+        let mut leader = Self(Self::asked(true).0, LEADER_STOPS);
+        assert_eq!(leader.tick(0), None);
         leader
     }
 
@@ -39,7 +51,7 @@ impl Leader {
             log_start: Offset(0),
             objection: None,
         };
-        let FetchAnswer::Serve(actions) = self.0.handle_fetch(now_ms, &fetch, None, ALL_SERVE) else {
+        let FetchAnswer::Serve(actions) = self.0.handle_fetch(now_ms, &fetch, None, self.1) else {
             panic!("the fetch is refused")
         };
         named(&actions)
@@ -57,7 +69,7 @@ impl Leader {
     }
 
     fn tick(&mut self, now_ms: i64) -> Option<(i32, i64)> {
-        named(&self.0.tick(now_ms, ALL_SERVE))
+        named(&self.0.tick(now_ms, self.1))
     }
 
     fn answer(&mut self, now_ms: i64, error: Option<ProposalError>) -> Option<(i32, i64)> {
@@ -116,6 +128,37 @@ fn if_nobody_fetches_the_longest_log_leads_only_in_a_required_handover() {
 }
 
 #[test]
+fn a_leader_that_is_stopping_or_full_waits_while_a_successor_makes_progress() {
+    let mut full = Leader::asked(true);
+    let leadership = full.0.leadership().unwrap().clone();
+    full.0.handle_lead(Leadership { kept_out: vec![BrokerId(1)], ..leadership });
+    for mut leader in [Leader::stopping(), full] {
+        for (now_ms, offset) in [(1000, 6), (5000, 7), (9000, 8), (13_000, 9)] {
+            assert_eq!([leader.tick(now_ms), leader.fetch(now_ms, 3, offset)], [None; 2]);
+        }
+        assert_eq!(leader.fetch(14_000, 3, 10), Some((3, 0)));
+    }
+}
+
+#[test]
+fn progress_in_other_partitions_keeps_a_stopping_leader_waiting_until_its_time_is_over() {
+    let mut leader = Leader::stopping();
+    for now_ms in (1000..LEAVING_DRAIN_MS).step_by(1000) {
+        leader.0.handle_follower_served(BrokerId(3), now_ms);
+        assert_eq!(leader.tick(now_ms), None);
+    }
+    assert_eq!(leader.tick(LEAVING_DRAIN_MS), Some((2, 5)));
+}
+
+#[test]
+fn a_stopping_leader_does_not_wait_long_for_stalled_followers() {
+    assert_eq!(Leader::stopping().tick(LEAVING_PROGRESS_MS), Some((2, 5)));
+
+    let mut leader = Leader::stopping();
+    assert_eq!([leader.fetch(1, 3, 10), leader.tick(SILENCE_MS)], [None, Some((3, 0))]);
+}
+
+#[test]
 fn a_wait_in_vain_ends_in_time_and_is_not_repeated_soon() {
     let mut leader = Leader::asked(false);
     assert_eq!(
@@ -157,7 +200,8 @@ fn records_are_given_up_for_a_replica_outside_the_isr_only_after_the_whole_wait(
 #[test]
 fn a_former_leader_rejoins_once_it_has_fetched_records_or_is_needed() {
     let returning = |min_insync_replicas: usize| {
-        let mut leader = Leader(Replica::new(BrokerId(1), Durability::Durable, progress(10, 10), Offset(10)));
+        let mut leader =
+            Leader(Replica::new(BrokerId(1), Durability::Durable, progress(10, 10), Offset(10)), ALL_SERVE);
         let (isr, returning) = (vec![BrokerId(1), BrokerId(2)], vec![BrokerId(3)]);
         leader.0.handle_lead(Leadership { isr, returning, ..leadership(&[1, 2, 3], min_insync_replicas) });
         leader.catch_up(0, 2, 10);

@@ -45,7 +45,10 @@ fn diverge(
     assert_eq!(leader.handle_fetch(0, &fetch, Some(at), ALL_SERVE), FetchAnswer::Diverging(at));
     let (accepted, actions) = leader.handle_divergence(0, &fetch, at, ALL_SERVE);
     let successor = actions.iter().find_map(|action| match action {
-        Action::Propose(proposal) => proposal.successor_of(BrokerId(1)),
+        Action::Propose(proposal) => {
+            assert_eq!(proposal.objection, objection, "it decides whether the leader's disk is suspected");
+            proposal.successor_of(BrokerId(1))
+        }
         Action::Committed(_) => None,
     });
     (accepted, successor)

@@ -2,7 +2,7 @@
 
 use ottla_cluster::features::HANDOVER_LEVEL;
 use ottla_cluster::image::FULL_DIRECTORY;
-use ottla_cluster::timeouts::HANDOVER_OVERDUE_MS;
+use ottla_cluster::timeouts::{LEAVING_OVERDUE_MS, SILENCE_MS};
 
 use super::*;
 
@@ -50,6 +50,16 @@ fn a_stopping_leader_leads_until_it_names_a_successor_and_the_others_know() {
 }
 
 #[test]
+fn a_stop_does_not_wait_until_the_long_session_of_a_stalled_broker_expires() {
+    let mut c = Cluster::new(3, &[("broker.session.timeout.ms", "30000")]);
+    c.script.create(vec![assigned("a", &[(0, &[1, 2, 3])])], false);
+    c.ask_to_stop(1);
+    c.pass(2 * SILENCE_MS + 1, &[2]);
+    c.ask_to_stop(1);
+    c.check_said("may stop");
+}
+
+#[test]
 fn below_the_level_a_leader_is_replaced_at_once() {
     let mut c = Cluster::with_topic(3, &[1, 2, 3]);
     c.set_level(HANDOVER_LEVEL - 1);
@@ -66,7 +76,7 @@ fn a_leader_that_fails_or_does_not_answer_is_replaced() {
 
     let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
     c.ask_to_stop(1);
-    c.pass(HANDOVER_OVERDUE_MS - 1, &[1, 2, 3]);
+    c.pass(LEAVING_OVERDUE_MS - 1, &[1, 2, 3]);
     c.check_partition(1, "required");
     c.pass(1001, &[1, 2, 3]);
     assert!(c.script.text.contains("broker 1 did not hand over 1 partition(s) in time"));
@@ -99,6 +109,76 @@ fn a_reassignment_removes_the_leader_only_after_its_handover() {
     c.check_partition(1, "adding 4 removing 1 successors 4,2,3");
     c.name_successor("a", 2);
     c.check_partition(2, "of 4,2,3 isr 2,3,4");
+}
+
+/// A partition on its way from 1, 2, 3 to 4, 5, 1. Broker 4 has caught up and leads, while broker 5 still copies.
+fn led_by_a_new_replica(isr: &[i32]) -> Cluster {
+    let mut c = Cluster::with_handovers(5, &[1, 2, 3]);
+    c.reassign("a", Some(&[4, 5, 1]));
+    c.isr("a", &[1, 2, 3, 4]);
+    c.elect(0, None);
+    c.name_successor("a", 4);
+    c.isr("a", isr);
+    c
+}
+
+#[test]
+fn a_cancelled_reassignment_removes_the_leader_only_after_its_handover() {
+    for allows_unclean in ["false", "true"] {
+        let mut c = led_by_a_new_replica(&[1, 2, 3, 4]);
+        c.script.alter(2, "a", &[("unclean.leader.election.enable", 0, Some(allows_unclean))]);
+        c.reassign("a", None);
+        let waiting = "of 1,2,3,4 isr 1,2,3,4 adding 4 removing 4 successors 1,2,3";
+        c.check_partition(4, waiting);
+        // Neither a leader that declines nor a second cancellation changes that.
+        c.name_successor("a", 4);
+        c.reassign("a", None);
+        c.check_partition(4, waiting);
+        c.name_successor("a", 2);
+        c.check_partition(2, "of 1,2,3 isr 1,2,3");
+    }
+}
+
+#[test]
+fn a_cancelled_reassignment_does_not_wait_for_a_failed_broker() {
+    let mut c = led_by_a_new_replica(&[1, 2, 3, 4]);
+    c.kill(3);
+    c.reassign("a", None);
+    c.check_partition(4, "successors 1,2");
+    c.name_successor("a", 1);
+    c.check_partition(1, "of 1,2,3 isr 1,2");
+
+    let mut c = led_by_a_new_replica(&[1, 2, 4]);
+    c.reassign("a", None);
+    c.kill(4);
+    c.check_partition(1, "of 1,2,3 isr 1,2");
+}
+
+#[test]
+fn a_cancellation_holds_no_unclean_election_while_the_leader_is_running() {
+    let mut c = led_by_a_new_replica(&[4]);
+    c.script.alter(2, "a", &[("unclean.leader.election.enable", 0, Some("true"))]);
+    c.reassign("a", None);
+    c.isr("a", &[1, 2, 4]);
+    c.check_partition(4, "adding 4 removing 4 successors 1,2");
+}
+
+#[test]
+fn a_replaced_reassignment_removes_the_leader_only_after_its_handover() {
+    let mut c = led_by_a_new_replica(&[1, 2, 3, 4]);
+    c.reassign("a", Some(&[1, 2]));
+    c.check_partition(4, "successors 1,2");
+}
+
+#[test]
+fn a_leader_is_unregistered_only_after_its_handover() {
+    let mut c = Cluster::with_handovers(3, &[1, 2, 3]);
+    c.unregister(1);
+    c.check_said("INVALID_REQUEST");
+    c.ask_to_stop(1);
+    c.name_successor("a", 2);
+    c.unregister(1);
+    assert!(c.script.image().broker(BrokerId(1)).is_none());
 }
 
 #[test]

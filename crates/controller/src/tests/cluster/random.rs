@@ -1,5 +1,6 @@
 //! Random events for brokers and partitions. After every step the metadata must be consistent, and nothing that was in sync may be lost.
 
+use ottla_cluster::features::HANDOVER_LEVEL;
 use proptest::prelude::*;
 
 use super::*;
@@ -159,6 +160,32 @@ proptest! {
         }
         prop_assert_eq!(world.c.script.image(), again.c.script.image());
         prop_assert_eq!(&world.c.script.text, &again.c.script.text);
+    }
+
+    #[test]
+    fn a_running_leader_is_replaced_only_by_the_successor_that_it_names(
+        steps in prop::collection::vec((step(false), any::<bool>()), 1..80),
+    ) {
+        let mut world = World::new();
+        world.c.set_level(HANDOVER_LEVEL);
+        for (step, leaders_answer) in &steps {
+            // A leader that proposes an ISR without itself gives up its records.
+            let yields = matches!(step, Step::Isr { members, .. } if members.count_ones() == 1);
+            let before = world.c.script.image().clone();
+            world.c.script.text.clear();
+            world.run(step);
+            let now = world.c.script.image().clone();
+            for topic in now.topics() {
+                let (old, new) = (before.partition(topic.id, 0).unwrap(), &topic.partitions[0]);
+                let is_replaced = old.leader.0 >= 0 && new.leader.0 >= 0 && new.leader != old.leader;
+                let has_failed = now.broker(old.leader).is_some_and(|it| it.fenced);
+                let is_overdue = world.c.script.text.contains("did not hand over");
+                prop_assert!(!is_replaced || has_failed || is_overdue || yields, "{:?}\n{:?}", old, new);
+                if let Some(successor) = new.handover.successors.first().filter(|_| *leaders_answer) {
+                    world.c.name_successor(&topic.name, successor.0);
+                }
+            }
+        }
     }
 
     // The test tracks which replicas have everything acknowledged, with the disks that they had then: the members of an ISR that a leader
