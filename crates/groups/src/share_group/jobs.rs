@@ -87,8 +87,12 @@ impl ModernGroup<Share> {
     fn begin_initialization(&mut self, cx: &Context<'_>) -> Result<ShareJob, Refusal> {
         self.own.check_idle(cx.now)?;
         let (missing, _) = self.own.uninitialized(cx, &self.id, self.startable_topics(cx.image));
-        // All records of an added partition are new to the group, whatever `share.auto.offset.reset` says.
-        let start = |partition| (partition, if self.own.is_added(partition) { 0 } else { -1 });
+        // All records of an added partition or of an awaited topic are new to the group, whatever `share.auto.offset.reset` says.
+        let is_awaited =
+            |id| cx.image.topic_by_id(&id).is_some_and(|it| self.own.awaited.contains(&*it.name));
+        let start = |partition: Partition| {
+            (partition, if self.own.is_added(partition) || is_awaited(partition.0) { 0 } else { -1 })
+        };
         let mut job = self.begin_job(cx, missing.into_iter().map(start).collect());
         if job.initializations.values().any(|start| *start == 0) {
             // A reset whose end is not stored may have given it state.
@@ -203,6 +207,18 @@ impl Share {
     fn is_added(&self, (id, index): Partition) -> bool {
         let lists = |topics: &Topics| topics.get(&id).is_some_and(|(_, indexes)| indexes.contains(&index));
         self.name_of(id).is_some() && !lists(&self.initializing) && !lists(&self.initialized)
+    }
+
+    /// The records of a topic that is copied from another cluster are not new, so such a topic is not awaited.
+    pub(super) fn note_awaited_topics(&mut self, image: &MetadataImage) {
+        let is_awaited = |name: &&Str| {
+            image.topic_by_name(name).is_none_or(|topic| {
+                self.awaited.contains(*name)
+                    && topic.copy.is_none()
+                    && !self.initialized.contains_key(&topic.id)
+            })
+        };
+        self.awaited = self.subscribed.names().filter(is_awaited).cloned().collect();
     }
 
     fn check_idle(&self, now: Now) -> Result<(), Refusal> {

@@ -35,6 +35,8 @@ type Topics = BTreeMap<Uuid, (Str, BTreeSet<i32>)>;
 #[derive(Debug, Default)]
 pub(super) struct Share {
     subscribed: Counts,
+    /// Topics that were subscribed before they existed, and have no state yet. They are not stored.
+    awaited: BTreeSet<Str>,
     /// Partitions that may or may not have state. A topic's first job lists all that it has.
     initializing: Topics,
     initialized: Topics,
@@ -148,6 +150,7 @@ impl GroupType for Share {
 
     fn refresh(group: &mut ModernGroup<Self>, cx: &Context<'_>) {
         group.own.forget_deleted_topics(cx.image);
+        group.own.note_awaited_topics(cx.image);
         let (missing, room) = group.own.uninitialized(cx, &group.id, group.startable_topics(cx.image));
         (group.own.is_behind, group.own.refusal) = (!missing.is_empty(), room.err());
     }

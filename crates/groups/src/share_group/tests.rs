@@ -252,6 +252,19 @@ fn only_added_partitions_begin_at_zero_also_after_failures() {
 }
 
 #[test]
+fn a_topic_that_is_created_after_the_subscription_begins_at_zero() {
+    check(
+        "> beat a topics=later
+         epoch=2
+         > topic later count=2
+         > beat a epoch=2
+         epoch=2 needs-state
+         > initialize
+         job epoch=0 later0@0 later1@0",
+    );
+}
+
+#[test]
 fn an_unfinished_deletion_comes_before_new_state() {
     check(
         "> reset t
