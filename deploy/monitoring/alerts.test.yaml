@@ -420,6 +420,19 @@ tests:
           - exp_labels: {severity: warning, instance: b1}
             exp_annotations: {summary: "b1 cannot load 2 of the partitions of __share_group_state: the affected share groups are blocked"}
 
+  - name: dead letters cannot be written for a moment on one broker, and for long on another
+    interval: 1m
+    input_series:
+      - {series: 'ottla_share_failed_dead_letters_total{instance="b1"}', values: "0x5 4x15"}
+      - {series: 'ottla_share_failed_dead_letters_total{instance="b2"}', values: "0x5 12+12x15"}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: OttlaDeadLettersBlocked}
+      - eval_time: 12m
+        alertname: OttlaDeadLettersBlocked
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b2}
+            exp_annotations: {summary: "b2 cannot write the dead letters of a share group: its log names the group and the reason"}
+
   - name: transactional ids expire early, and later new ones are refused for a while
     interval: 1m
     input_series:

@@ -723,7 +723,7 @@ def a_share_group_shows_its_dead_letters(visitor: Visitor) -> None:
     produce("jobs", "job", b"resize")
     ottla("config", "set", "group", group, "share.auto.offset.reset=earliest")
     ottla("consume", "jobs", "--share", group, "--count", "1")
-    assert "no dead letter topic" in visitor.fetch("group", name=group)
+    assert "is created with the first dead letter" in visitor.fetch("group", name=group)
     ottla("config", "set", "group", group, "errors.deadletterqueue.topic.name=dlq.jobs")
     producer = Producer({"bootstrap.servers": BROKER})
     for owner in [group, "others"]:

@@ -5,6 +5,8 @@ use ottla_client_sdk::ConsumerRecord;
 
 /// The header that names the share group or consumer group in which a record failed.
 pub const GROUP_HEADER: &str = "__dlq.errors.group";
+/// The group setting that names the dead-letter topic of a share group. Its default is that group's own topic.
+pub const TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
 /// Groups with this prefix store the progress of `ottla replay`. They are not expected to keep up with a topic.
 pub const REPLAY_GROUP_PREFIX: &str = "ottla-replay-";
 

@@ -33,6 +33,7 @@ pub mod purge;
 pub mod reach;
 pub mod record_json;
 pub mod refusals;
+pub mod replay_progress;
 pub mod reset;
 pub mod schemas;
 pub mod tiers;

@@ -4,6 +4,7 @@ mod aborted;
 mod added;
 mod backoff;
 mod course;
+mod dead_letters;
 pub mod group;
 pub mod progress;
 mod shapes;

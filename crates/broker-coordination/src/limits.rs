@@ -104,8 +104,14 @@ pub(crate) const DEAD_LETTERS_AT_ONCE: i64 = 2000;
 /// Size of a batch of dead letters, however large a topic allows them to be.
 pub(crate) const DEAD_LETTER_BATCH_BYTES_MAX: usize = 16 << 20;
 
-/// Attempts to write a batch of dead letters. The pauses between them add up to 25 seconds, which outlasts a failover.
-pub(crate) const DEAD_LETTER_ATTEMPTS_MAX: u32 = 9;
+/// A retriable failure to write dead letters is reported once it has lasted this long. It is normal just after their topic was created.
+pub(crate) const DEAD_LETTER_PATIENCE_MS: i64 = 2000;
+
+/// The longest pause between two attempts to write the dead letters of a share partition.
+pub(crate) const DEAD_LETTER_PAUSE_MS_MAX: i64 = 5000;
+
+/// Partitions with blocked dead letters that a broker lists for one group.
+pub(crate) const BLOCKED_DEAD_LETTERS_LISTED_MAX: usize = 100;
 
 /// Threads that may read records for dead letters simultaneously.
 pub(crate) const DEAD_LETTER_READERS_MAX: usize = 2;

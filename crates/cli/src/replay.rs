@@ -18,7 +18,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::Args;
 use ottla_admin::offset_spec::{OffsetSpec, parse_offset_spec};
-use ottla_admin::units;
+use ottla_admin::{replay_progress, units};
 use ottla_client_sdk::{Error, ErrorCode};
 use ottla_protocol::text::{counted, counted_as};
 use serde_json::json;
@@ -121,7 +121,7 @@ pub async fn run(args: ReplayArgs, session: &mut Session) -> Result<ExitCode> {
     if let Some(into) = destination {
         topics.require(into).await?;
     }
-    let group = checkpoint::group_id(&source, args.into.as_deref(), &args.filters.filter().canonical());
+    let group = replay_progress::group_id(&source, args.into.as_deref(), &args.filters.filter().canonical());
     let mut router = Router::new(&args, topics, session)?;
     let plan = Plan::make(&args, &source, &group, &mut router, session).await;
     let plan = plan.map_err(|error| explain(error, &group, session))?;

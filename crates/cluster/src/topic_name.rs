@@ -29,7 +29,6 @@ pub fn is_internal(name: &str) -> bool {
 /// # Errors
 /// The text that a client gets with INVALID_TOPIC_EXCEPTION.
 pub fn validate_topic_name(name: &str) -> Result<(), String> {
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let wrong = if name.is_empty() {
         "the empty string is not allowed".to_owned()
     } else if name == "." || name == ".." {
@@ -39,12 +38,16 @@ pub fn validate_topic_name(name: &str) -> Result<(), String> {
             "the length of '{}...' is longer than the max allowed length {TOPIC_NAME_BYTES_MAX}",
             beginning(name)
         )
-    } else if !name.chars().all(is_legal) {
+    } else if !name.chars().all(is_legal_in_topic_name) {
         format!("'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
     } else {
         return Ok(());
     };
     Err(format!("Topic name is invalid: {wrong}"))
+}
+
+pub(crate) fn is_legal_in_topic_name(sign: char) -> bool {
+    sign.is_ascii_alphanumeric() || matches!(sign, '.' | '_' | '-')
 }
 
 /// The beginning of a name that is too long, by which it can be recognized.

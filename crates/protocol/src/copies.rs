@@ -18,7 +18,7 @@ pub const LOSS_ID: &str = "source-loss";
 const ACCEPT: &str = "if this is deliberate, run `ottla migrate --accept ID`";
 
 /// Stands for a group in the metadata of a copy, which may list many groups for each topic. If two ids collide,
-/// a group waits for the end of a copy without need.
+/// a group waits for the end of a copy without need. It is also part of the names of some dead-letter topics.
 #[must_use]
 pub fn group_hash(group_id: &str) -> i32 {
     crc_fast::crc32_iscsi(group_id.as_bytes()).cast_signed()

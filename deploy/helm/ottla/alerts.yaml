@@ -199,6 +199,14 @@ groups:
           summary: "{{ $labels.instance }} cannot load {{ $value }} of the partitions of __share_group_state: the affected share groups are blocked"
           description: "A partition of `__share_group_state` is unreadable, so its share groups are unavailable."
           runbook: docs/repair/damaged-log.md#an-internal-topic-cannot-be-loaded
+      - alert: OttlaDeadLettersBlocked
+        expr: rate(ottla_share_failed_dead_letters_total[3m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write the dead letters of a share group: its log names the group and the reason"
+          description: "A broker cannot write dead letters, so a share group cannot finish its failed records and will stop."
+          runbook: docs/develop/queues.md#when-dead-letters-cannot-be-written
       - alert: OttlaTransactionOpenTooLong
         # Five minutes more than `transaction.max.timeout.ms`. A leader also sees a transaction that no coordinator knows.
         expr: ottla_partition_transaction_oldest_open_seconds > 1200 or ottla_transaction_oldest_open_seconds > 1200

@@ -16,7 +16,7 @@ use super::added::Added;
 use super::backoff::Backoffs;
 use super::course::{Course, Wait};
 use super::stuck::Status;
-use super::{Finding, SHORT_HISTORY_MS, span};
+use super::{Finding, SHORT_HISTORY_MS, dead_letters, span};
 use crate::lag::{self, ConsumedPartition};
 use crate::lookups::{Lookups, PATIENCE};
 use crate::times::now_ms;
@@ -67,6 +67,7 @@ pub struct Why {
     /// `None` if the brokers keep no history.
     course: Option<Course>,
     added: Added,
+    dead_letters: Option<Finding>,
 }
 
 /// What the history says of a group, besides findings.
@@ -102,7 +103,10 @@ impl Why {
             let skew_ms = course.as_ref().map_or(0, |course| course.now_ms - asked_ms);
             let added =
                 Added::ask(admin, &group, explanation.as_ref(), &consumed, course.as_ref(), skew_ms).await;
-            let mut why = Why { added, ..Why::new(group, explanation, consumed, course, now_ms) };
+            let dead_letters =
+                if group.group_type == GroupType::Share { dead_letters::find(admin, id).await } else { None };
+            let mut why =
+                Why { added, dead_letters, ..Why::new(group, explanation, consumed, course, now_ms) };
             why.find_retries(&backoffs, now_ms);
             why.find_old_records(admin, now_ms).await;
             why.find_turns();
@@ -128,6 +132,7 @@ impl Why {
             course.revise(findings);
         }
         self.added.revise(findings);
+        findings.extend(self.dead_letters.clone());
     }
 
     /// What could not be checked, in sentences. Unless it is empty, the group is not known to be healthy.
@@ -246,7 +251,14 @@ impl Why {
                 turn: Turn::None,
             }
         });
-        Why { partitions: partitions.collect(), group, explanation, course, added: Added::default() }
+        Why {
+            partitions: partitions.collect(),
+            group,
+            explanation,
+            course,
+            added: Added::default(),
+            dead_letters: None,
+        }
     }
 
     /// A reader that is getting on with one partition may leave its others for later: for long only if it has a backlog there.

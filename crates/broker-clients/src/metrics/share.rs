@@ -89,7 +89,7 @@ impl ShareMetrics {
             ("share_dead_letters", "Records written to dead-letter topics", &self.dead_letters),
             (
                 "share_failed_dead_letters",
-                "Dead letters that could not be written; the log says why",
+                "Failed attempts to write dead letters, which are repeated; the log says why",
                 &self.dead_letters_failed,
             ),
         ] {

@@ -18,6 +18,7 @@ use ottla_cluster::share::settings::ShareSettings;
 use ottla_groups::limits::SHOWN_BYTES_MAX;
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
+use ottla_protocol::generated::explain_clients::BlockedDeadLetters;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 use ottla_protocol::wire::Str;
 use ottla_transport::server::{ClientKey, ConnectionInfo};
@@ -26,7 +27,7 @@ use super::dead_letters::DeadLetterWriter;
 use super::deliveries::Deliveries;
 use super::persister::Persister;
 use super::sessions::{Member, PartitionId, ShareSessions};
-use crate::limits::{SHARE_RESET_CHECK_MS, SHARE_RESET_CHECKS_MAX};
+use crate::limits::{BLOCKED_DEAD_LETTERS_LISTED_MAX, SHARE_RESET_CHECK_MS, SHARE_RESET_CHECKS_MAX};
 use crate::peers::Peers;
 
 /// What all share partitions use.
@@ -158,9 +159,13 @@ impl SharePartitions {
 
     /// Ends the locks of a member whose session has ended.
     pub fn release(&self, member: &Member) {
-        let all: Vec<_> =
-            self.lock().get(&member.group_id).into_iter().flat_map(BTreeMap::values).cloned().collect();
-        all.iter().for_each(|deliveries| deliveries.release(&member.id));
+        self.of_group(&member.group_id).iter().for_each(|deliveries| deliveries.release(&member.id));
+    }
+
+    /// The first of a group's partitions whose dead letters cannot be written.
+    pub fn blocked_dead_letters(&self, group_id: &Str) -> Vec<BlockedDeadLetters> {
+        let all = self.of_group(group_id);
+        all.iter().filter_map(|it| it.blocked_dead_letters()).take(BLOCKED_DEAD_LETTERS_LISTED_MAX).collect()
     }
 
     /// Ends the sessions of a connection that has closed.
@@ -201,6 +206,10 @@ impl SharePartitions {
     fn leader_epoch(&self, partition: &Partition) -> Option<LeaderEpoch> {
         let me = BrokerId(self.services.partitions.config.node_id);
         partition.leader().filter(|led| led.leader == me).map(|led| led.epoch)
+    }
+
+    fn of_group(&self, group_id: &Str) -> Vec<Arc<Deliveries>> {
+        self.lock().get(group_id).into_iter().flat_map(BTreeMap::values).cloned().collect()
     }
 
     fn cached(&self, group_id: &Str, id: PartitionId) -> Option<Arc<Deliveries>> {

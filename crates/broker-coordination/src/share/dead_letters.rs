@@ -1,21 +1,27 @@
-//! Writes a record to a group's dead-letter topic for each one that was rejected, or delivered too often (KIP-1191). After a failover it may
-//! be written twice. As in Kafka, a dead letter that cannot be written is given up, so that it does not hold up its group.
+//! Writes a record to a group's dead-letter topic for each one that was rejected, or delivered too often (KIP-1191). After a failover or a
+//! timeout it may be written twice.
+//!
+//! Unlike in Kafka, a dead letter that cannot be written is not given up. Its record stays unfinished in the stored state, so a later leader
+//! tries again. That takes no memory of its own, since the group gets only `share.partition.max.record.locks` offsets further.
+//!
+//! By default a dead letter has only the location of its record. A copy could be read by users whom the ACLs of the source deny, now or
+//! after a later change, and would outlast the retention of the source.
 
 mod batch;
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use ottla_broker_node::membership::controller_client::ControllerClient;
 use ottla_broker_replicas::disks::slow::blocking;
 use ottla_broker_replicas::partitions::Partitions;
-use ottla_cluster::config::keys::{broker, topic};
-use ottla_cluster::config::{Key, Value};
+use ottla_cluster::config::keys::{broker, group, topic};
+use ottla_cluster::config::{Key, Layers, Value};
 use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
 use ottla_cluster::share::SharePartitionKey;
+use ottla_cluster::share::dead_letter_topic::{DeadLetterTopic, takes_dead_letters};
 use ottla_cluster::share::partition::DeadLetters;
-use ottla_cluster::share::settings::ShareSettings;
 use ottla_partition::wait::Waiter;
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
@@ -25,43 +31,54 @@ use ottla_transport::server::LogGate;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::limits::{
-    DEAD_LETTER_ATTEMPTS_MAX, DEAD_LETTER_BATCH_BYTES_MAX, DEAD_LETTER_READERS_MAX, PEER_ANSWER_MAX,
-};
+use crate::limits::{DEAD_LETTER_BATCH_BYTES_MAX, DEAD_LETTER_READERS_MAX, PEER_ANSWER_MAX};
 use crate::peers::Peers;
 use crate::topic_writer::{AppendError, TopicWriter};
 use batch::Letters;
 
 const ENABLE: Key<bool> = topic::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE;
-/// The pause after the first attempt. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+
+/// Why dead letters were not written.
+#[derive(Debug)]
+pub(super) struct WriteFailure {
+    pub topic: String,
+    pub why: WriteError,
+}
 
 #[derive(Debug, thiserror::Error)]
-enum WriteError {
+pub(super) enum WriteError {
     #[error(
         "the topic's name must begin with errors.deadletterqueue.topic.name.prefix ({0:?}), and not with __"
     )]
     Name(String),
-    #[error("the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false")]
+    #[error(
+        "the topic does not exist: create it with {ENABLE}=true, or set errors.deadletterqueue.auto.create.topics.enable=true"
+    )]
     Missing,
+    #[error("the topic cannot be created: {1}")]
+    NotCreated(ErrorCode, String),
     #[error("the topic does not have {ENABLE}=true")]
     NotEnabled,
     #[error("the topic refuses the records: {0}")]
     Invalid(String),
-    #[error(
-        "the topic's leader denies access: the brokers' user needs Write on the topic, or a place in super.users"
-    )]
-    Denied,
     #[error("{}", PartitionError::Closed)]
     Closed,
     #[error("{}", .0.name())]
     Code(ErrorCode),
 }
 
+impl WriteError {
+    pub(super) fn is_retriable(&self) -> bool {
+        match self {
+            Self::NotCreated(code, _) | Self::Code(code) => code.is_retriable(),
+            Self::Name(_) | Self::Missing | Self::NotEnabled | Self::Invalid(_) | Self::Closed => false,
+        }
+    }
+}
+
 impl From<ErrorCode> for WriteError {
     fn from(code: ErrorCode) -> Self {
         match code {
-            ErrorCode::TopicAuthorizationFailed => Self::Denied,
             ErrorCode::PolicyViolation => Self::Closed,
             _ => Self::Code(code),
         }
@@ -94,43 +111,49 @@ impl DeadLetterWriter {
         Self { partitions, controller, writer, readers, warnings: Mutex::new(LogGate::new(1)) }
     }
 
-    /// Returns when all are committed or given up.
+    /// Makes one attempt to write the first of `letters`, as many as fit into a batch. Returns the offset before which all are committed.
+    /// The settings are those of this moment, so that a correction takes effect without a request of a member.
     pub(super) async fn write(
         &self,
         key: &SharePartitionKey,
         source: &Arc<Partition>,
         letters: &[DeadLetters],
-        settings: &ShareSettings,
-    ) {
-        // The group may have given up its topic since.
-        let Some(topic) = &settings.dead_letter_topic else { return };
-        let mut letters =
-            Letters::new(key.group_id.clone(), source.clone(), letters, settings.copies_records);
-        let metrics = &self.partitions.metrics.share;
-        while letters.count() > 0 {
-            let before = letters.count() as u64;
-            let written = self.write_batch(topic, key.partition, &mut letters).await;
-            if let Err(why) = written {
-                metrics.dead_letters_failed.add(before);
-                let mut warnings = self.warnings.lock().expect("no code panics while it holds the gate");
-                if let Some(held_back) = warnings.open(Instant::now()) {
-                    let (group, held_back) = (key.group_id.as_str(), (held_back > 0).then_some(held_back));
-                    tracing::error!(?group, ?topic, records = before, %why, held_back, "cannot write dead letters; giving them up");
-                }
-                return;
-            }
-            metrics.dead_letters.add(before - letters.count() as u64);
+    ) -> Result<i64, WriteFailure> {
+        let (config, image) = (&self.partitions.config, self.partitions.image());
+        let group = Resource::Group(key.group_id.to_string());
+        let layers = image.layers(&group, BrokerId(config.node_id), &config.fixed);
+        // The group may have turned dead letters off since.
+        let Some(wanted) = DeadLetterTopic::of(&key.group_id, &layers, &image) else { return Ok(i64::MAX) };
+        let copies_records = layers.get(group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE);
+        let mut letters = Letters::new(key.group_id.clone(), source.clone(), letters, copies_records);
+        let count = letters.count();
+        let written = match self.topic(&wanted, &layers, &source.key().topic).await {
+            Ok(topic) => self.write_batch(&topic, key.partition, &mut letters).await,
+            Err(why) => Err(why),
+        };
+        written.map_err(|why| WriteFailure { topic: wanted.name, why })?;
+        self.partitions.metrics.share.dead_letters.add((count - letters.count()) as u64);
+        Ok(letters.first_offset().unwrap_or(i64::MAX))
+    }
+
+    /// Counts and logs a failed attempt.
+    pub(super) fn report(&self, group: &str, source: &Partition, failure: &WriteFailure) {
+        self.partitions.metrics.share.dead_letters_failed.add(1);
+        let mut warnings = self.warnings.lock().expect("no code panics while it holds the gate");
+        if let Some(held_back) = warnings.open(Instant::now()) {
+            let (WriteFailure { topic, why }, held_back) = (failure, (held_back > 0).then_some(held_back));
+            tracing::warn!(?group, partition = %source.key(), ?topic, %why, held_back, "cannot write dead letters; retrying");
         }
     }
 
     /// Writes the first of `letters`, as many as fit into a batch, and removes them.
     async fn write_batch(
         &self,
-        name: &str,
+        topic: &TopicImage,
         source_index: i32,
         letters: &mut Letters,
     ) -> Result<(), WriteError> {
-        let topic = retried(|| self.topic(name)).await?;
+        let name = &*topic.name;
         let bytes_max = self.topic_value(&self.partitions.image(), name, topic::MAX_MESSAGE_BYTES);
         let bytes_max = usize::try_from(bytes_max).expect("the key is at least 0");
         let batch = loop {
@@ -147,27 +170,29 @@ impl DeadLetterWriter {
             }
         };
         let count = i32::try_from(topic.partitions().count()).unwrap_or(i32::MAX);
-        retried(|| async { Ok(self.writer.append(name, source_index % count.max(1), &batch).await?) }).await
+        Ok(self.writer.append(name, source_index % count.max(1), &batch).await?)
     }
 
     /// The topic, if dead letters may be written to it. It is created if that is allowed.
-    async fn topic(&self, name: &str) -> Result<Arc<TopicImage>, WriteError> {
-        let (config, image) = (&self.partitions.config, self.partitions.image());
-        let layers = image.layers(&Resource::Topic(name.into()), BrokerId(config.node_id), &config.fixed);
-        let prefix = layers.get(broker::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
+    async fn topic(
+        &self,
+        wanted: &DeadLetterTopic,
+        layers: &Layers<'_>,
+        source: &str,
+    ) -> Result<Arc<TopicImage>, WriteError> {
+        let (name, prefix) = (&wanted.name, layers.get(broker::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX));
         if !name.starts_with(&prefix) || name.starts_with("__") {
             return Err(WriteError::Name(prefix));
         }
-        if image.topic_by_name(name).is_none() {
-            if !layers.get(broker::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE) {
+        if self.partitions.image().topic_by_name(name).is_none() {
+            if !wanted.may_be_created {
                 return Err(WriteError::Missing);
             }
-            self.create(name).await?;
+            self.create(name, source).await?;
         }
         let image = self.partitions.image();
         let topic = image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let is_enabled = self.topic_value(&image, name, ENABLE);
-        if is_enabled { Ok(topic.clone()) } else { Err(WriteError::NotEnabled) }
+        if takes_dead_letters(&image, name) { Ok(topic.clone()) } else { Err(WriteError::NotEnabled) }
     }
 
     fn topic_value<T: Value>(&self, image: &MetadataImage, topic: &str, key: Key<T>) -> T {
@@ -175,40 +200,37 @@ impl DeadLetterWriter {
         image.topic_layers(topic, BrokerId(config.node_id), &config.fixed).get(key)
     }
 
-    async fn create(&self, name: &str) -> Result<(), ErrorCode> {
-        let enable = CreatableTopicConfig {
-            name: ENABLE.name.into(),
-            value: Some("true".into()),
+    async fn create(&self, name: &str, source: &str) -> Result<(), WriteError> {
+        // A compacted topic would refuse dead letters, which have no key.
+        let mut settings =
+            vec![(ENABLE.name, "true".to_owned()), (topic::CLEANUP_POLICY.name, "delete".to_owned())];
+        // A dead letter must last as long as the record that it refers to.
+        let image = self.partitions.image();
+        let [own_ms, source_ms] = [name, source].map(|it| self.topic_value(&image, it, topic::RETENTION_MS));
+        if own_ms >= 0 && !(0..=own_ms).contains(&source_ms) {
+            settings.push((topic::RETENTION_MS.name, source_ms.to_string()));
+        }
+        let configs = settings.into_iter().map(|(key, value)| CreatableTopicConfig {
+            name: key.into(),
+            value: Some(value.into()),
             ..Default::default()
-        };
+        });
         let topic = CreatableTopic {
             name: name.to_owned().into(),
             num_partitions: -1,
             replication_factor: -1,
-            configs: vec![enable],
+            configs: configs.collect(),
             ..Default::default()
         };
-        let response = self
-            .controller
-            .create_topics(CreateTopicsRequest { topics: vec![topic], ..Default::default() })
-            .await;
-        match response.topics.first().and_then(|result| ErrorCode::from_code(result.error_code)) {
-            Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => Ok(()),
-            code => Err(code.unwrap_or(ErrorCode::UnknownServerError)),
-        }
-    }
-}
-
-async fn retried<T, F: Future<Output = Result<T, WriteError>>>(
-    attempt: impl Fn() -> F,
-) -> Result<T, WriteError> {
-    for failures in 0..DEAD_LETTER_ATTEMPTS_MAX - 1 {
-        match attempt().await {
-            Err(WriteError::Code(code)) if code.is_retriable() => {
-                tokio::time::sleep(FIRST_PAUSE * (1 << failures)).await
+        let request = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+        let response = self.controller.create_topics(request).await;
+        let result = response.topics.first().ok_or(ErrorCode::UnknownServerError)?;
+        match ErrorCode::from_code(result.error_code).unwrap_or(ErrorCode::UnknownServerError) {
+            ErrorCode::None | ErrorCode::TopicAlreadyExists => Ok(()),
+            code => {
+                let text = result.error_message.as_deref().unwrap_or(code.name());
+                Err(WriteError::NotCreated(code, text.to_owned()))
             }
-            outcome => return outcome,
         }
     }
-    attempt().await
 }

@@ -1,6 +1,7 @@
 //! Drives one [`SharePartition`] for one leadership: members' fetches and acknowledgements, and those who wait for them. A task exists only
-//! while its state is read or written (`storing`).
+//! while its state is read or written (`storing`), or dead letters are written (`archiving`).
 
+mod archiving;
 mod storing;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -56,6 +57,7 @@ struct Inner {
     /// Fetches that found nothing, and sessions in which it is idle.
     waiters: Vec<Weak<Waiter>>,
     storing: storing::Progress,
+    archiving: archiving::Progress,
 }
 
 /// What a fetch may still take.
@@ -113,6 +115,7 @@ impl Deliveries {
             may_grow: true,
             waiters: Vec::new(),
             storing: storing::Progress::new(),
+            archiving: archiving::Progress::default(),
         };
         Arc::new(Self {
             key,
@@ -310,9 +313,11 @@ impl Deliveries {
         inner.change(|machine, settings| machine.expire(settings, now_ms));
         inner.storing.resume();
         self.settle(&mut inner);
+        self.retry_archiving(&mut inner);
         let locked = inner.machine.as_ref().map_or(0, SharePartition::locked);
         let is_unused = now_ms - inner.used_at_ms > SHARE_PARTITION_IDLE_MS && !inner.has_waiters();
-        if is_unused && locked == 0 && inner.storing.is_idle() && inner.end_delays(now_ms).is_none() {
+        let is_idle = inner.storing.is_idle() && inner.archiving.is_idle();
+        if is_unused && locked == 0 && is_idle && inner.end_delays(now_ms).is_none() {
             inner.retire();
         }
         (!inner.is_retired).then_some(locked)

@@ -10,6 +10,8 @@
 //!    waits for the commit.
 //! 4. With a backoff, a released record is delayed in the leader's memory, and stored as available. A waiting
 //!    ShareFetch sleeps at most until `SharePartition::next_due_ms`.
+//! 5. A record that is rejected, or has no deliveries left, is finished only when `share/deliveries/archiving.rs`
+//!    has had its dead letter written.
 
 pub mod batches;
 pub mod cache;

@@ -4,12 +4,13 @@ use std::collections::HashSet;
 use std::hash::BuildHasher as _;
 
 use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::replay_progress::{Checkpoints, has_same_source};
 use ottla_admin::times::now_ms;
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::{Admin, ConfigEntry, Resource, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 
-use super::checkpoint::{self, Checkpoints};
+use super::checkpoint;
 use super::route::Outgoing;
 
 /// The default of `offsets.retention.minutes`, which is assumed if the broker's settings cannot be read.
@@ -100,7 +101,7 @@ impl Duplicates {
 async fn other_progress(admin: &Admin, group: &str) -> Option<Checkpoints> {
     let mut all = Checkpoints::new();
     for other in admin.list_groups().await.ok()? {
-        if other.id != group && checkpoint::has_same_source(&other.id, group) {
+        if other.id != group && has_same_source(&other.id, group) {
             for (place, done) in checkpoint::load(admin, &other.id).await.ok()? {
                 all.entry(place).or_default().merge(done);
             }

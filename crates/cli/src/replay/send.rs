@@ -10,12 +10,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
+use ottla_admin::replay_progress::{Checkpoint, Checkpoints};
 use ottla_client_sdk::internals::{commit_with_offsets, content_bytes, without_topic_creation};
 use ottla_client_sdk::{Acks, CommittedOffset, Error, Record, TopicPartition, TransactionalProducer};
 use tokio::time::Instant;
 
 use super::ReplayArgs;
-use super::checkpoint::{self, Checkpoint, Checkpoints};
+use super::checkpoint;
 use super::plan::{Plan, Selection};
 use super::reader::Reader;
 use super::route::{Outgoing, Route, Router};

@@ -10,10 +10,11 @@ use ottla_protocol::generated::describe_configs::{
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 
-use super::keys::broker;
+use super::keys::{broker, group};
 use super::{ConfigEntry, ConfigMap, DescribeOptions, Layers, Source, url_secrets};
 use crate::error_text::error_text;
 use crate::image::{MetadataImage, Resource};
+use crate::share::dead_letter_topic::DeadLetterTopic;
 use crate::topic_name::validate_topic_name;
 
 /// `ConfigResource.Type` of a node's log levels. They belong to its process, and are not in the metadata.
@@ -91,7 +92,18 @@ impl Describer<'_> {
             Resource::Topic(_) => Ok(layers.describe_topic(names, options)),
             Resource::Group(_) if name.is_empty() => Err(invalid("Group name must not be empty".to_owned())),
             // A group has settings whether or not it exists.
-            Resource::Group(_) => Ok(layers.describe_group(names, options)),
+            Resource::Group(_) => {
+                let mut entries = layers.describe_group(names, options);
+                // These defaults differ between groups.
+                for entry in entries.iter_mut().filter(|entry| entry.source == Source::Default) {
+                    if entry.name == group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name {
+                        entry.value = DeadLetterTopic::of(name, &layers, self.image).map(|topic| topic.name);
+                    } else if entry.name == group::OTTLA_SHARE_RETRY_BACKOFF_MAX_MS.name {
+                        entry.value = Some(layers.share_backoff_ms_max().to_string());
+                    }
+                }
+                Ok(entries)
+            }
             Resource::Brokers => Ok(layers.describe_cluster(names, options)),
             Resource::Broker(id) if id == self.node => {
                 // Both names of the id show it, whichever was set.

@@ -42,8 +42,17 @@ impl GroupTypeKeys {
 
 const BACKOFF: Key<i32> = group::OTTLA_SHARE_RETRY_BACKOFF_MS;
 const BACKOFF_MAX: Key<i32> = group::OTTLA_SHARE_RETRY_BACKOFF_MAX_MS;
+/// The default of [`BACKOFF_MAX`] for a group that sets its own backoff, which the usual default would cut short.
+const OWN_BACKOFF_MS_MAX: i32 = 60_000;
 
 impl Layers<'_> {
+    /// The effective value of `ottla.share.retry.backoff.max.ms`.
+    #[must_use]
+    pub fn share_backoff_ms_max(&self) -> i32 {
+        let [has_backoff, has_max] = [BACKOFF, BACKOFF_MAX].map(|key| self.resource.contains_key(key.name));
+        if has_backoff && !has_max { OWN_BACKOFF_MS_MAX } else { self.within_bounds(BACKOFF_MAX) }
+    }
+
     /// The effective value of a numeric group key. It is kept within this broker's bounds, which may be others than those with which it
     /// was accepted.
     #[must_use]
@@ -67,8 +76,8 @@ impl Layers<'_> {
                 self.check_heartbeats(kind, "")?;
             }
         }
-        let [backoff_ms, max_ms] = [BACKOFF, BACKOFF_MAX].map(|key| self.within_bounds(key));
-        if backoff_ms > max_ms {
+        let (backoff_ms, max_ms) = (self.within_bounds(BACKOFF), self.share_backoff_ms_max());
+        if self.resource.contains_key(BACKOFF.name) && backoff_ms > max_ms {
             return Err(ConfigError(format!(
                 "{BACKOFF} ({backoff_ms}) must not exceed {BACKOFF_MAX} ({max_ms})"
             )));
@@ -158,6 +167,7 @@ mod tests {
             judged(SESSION, "5000", &[]).ends_with("must be greater than consumer.heartbeat.interval.ms")
         );
         assert!(judged("streams.num.standby.replicas", "3", &[]).ends_with("less than or equal to 2"));
+        assert_eq!(judged(BACKOFF_MAX.name, "500", &[]), "", "the default backoff may exceed the maximum");
         assert_eq!(judged(BACKOFF.name, "60000", &[]), "");
         assert_eq!(
             judged(BACKOFF.name, "60001", &[]),

@@ -208,7 +208,7 @@ impl TopicConfig {
         }
         if layers.get(DEAD_LETTERS) && SchemaValidation::resolve(layers).is_some() {
             return Err(ConfigError(format!(
-                "A topic with {DEAD_LETTERS}=true cannot validate schemas: the dead letters that it refused would be lost."
+                "A topic with {DEAD_LETTERS}=true cannot validate schemas: the dead letters that it refused would block their groups."
             )));
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::definition::{KeyDef, Scope, Type};
 use super::key::Value as _;
 use super::offset_reset::OffsetReset;
+use crate::topic_name::validate_topic_name;
 
 /// The values that a key accepts, beyond its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +80,13 @@ impl KeyDef {
             Check::OffsetReset => self.require(OffsetReset::from_text(value).is_some(), value, || {
                 "The value must be either 'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS.>'.".to_owned()
             }),
-            Check::DeadLetterTopic => self.require(!value.starts_with("__"), value, || {
-                "DLQ topic name must not start with '__'".to_owned()
-            }),
+            Check::DeadLetterTopic if value.is_empty() => Ok(()),
+            Check::DeadLetterTopic => {
+                self.require(!value.starts_with("__"), value, || {
+                    "DLQ topic name must not start with '__'".to_owned()
+                })?;
+                validate_topic_name(value).or_else(|why| self.require(false, value, || why))
+            }
             Check::HostCounts => {
                 parse_host_counts(value).map(drop).or_else(|why| self.require(false, value, || why))
             }

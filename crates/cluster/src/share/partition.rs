@@ -546,8 +546,7 @@ impl Span {
     }
 
     fn give_up(&mut self, cause: Cause, settings: &ShareSettings) {
-        self.phase =
-            if settings.dead_letter_topic.is_some() { Phase::Archiving(cause) } else { Phase::Archived };
+        self.phase = if settings.has_dead_letters { Phase::Archiving(cause) } else { Phase::Archived };
     }
 }
 

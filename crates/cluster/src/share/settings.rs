@@ -17,9 +17,8 @@ pub struct ShareSettings {
     pub is_renewal_enabled: bool,
     pub is_read_committed: bool,
     pub offset_reset: OffsetReset,
-    pub dead_letter_topic: Option<String>,
-    /// Whether dead letters have the key and value of their record.
-    pub copies_records: bool,
+    /// Whether a record that is given up gets a dead letter.
+    pub has_dead_letters: bool,
 }
 
 impl ShareSettings {
@@ -31,14 +30,12 @@ impl ShareSettings {
             delivery_count_limit: i16::try_from(layers.within_bounds(group::SHARE_DELIVERY_COUNT_LIMIT))
                 .unwrap_or(i16::MAX),
             backoff_ms: layers.within_bounds(group::OTTLA_SHARE_RETRY_BACKOFF_MS).into(),
-            backoff_ms_max: layers.within_bounds(group::OTTLA_SHARE_RETRY_BACKOFF_MAX_MS).into(),
+            backoff_ms_max: layers.share_backoff_ms_max().into(),
             locks_max: layers.within_bounds(group::SHARE_PARTITION_MAX_RECORD_LOCKS).into(),
             is_renewal_enabled: layers.get(group::SHARE_RENEW_ACKNOWLEDGE_ENABLE),
             is_read_committed: layers.get(group::SHARE_ISOLATION_LEVEL) == "read_committed",
             offset_reset: layers.get(group::SHARE_AUTO_OFFSET_RESET),
-            dead_letter_topic: Some(layers.get(group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME))
-                .filter(|name| !name.is_empty()),
-            copies_records: layers.get(group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
+            has_dead_letters: layers.get(group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME).as_deref() != Some(""),
         }
     }
 
@@ -55,11 +52,15 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_their_maximum_without_overflow() {
-        let delays = |backoff_ms| {
-            let settings = ShareSettings { backoff_ms, ..ShareSettings::resolve(&Layers::default()) };
-            [1, 2, 6, 7, 64, i16::MAX].map(|count| settings.delay_ms(count))
+        let delays = |own: &[(&str, &str)]| {
+            let named = own.iter().map(|&(key, ms)| (format!("ottla.share.retry.{key}"), ms.to_owned()));
+            let settings =
+                ShareSettings::resolve(&Layers { resource: &named.collect(), ..Layers::default() });
+            [1, 2, 3, 4, 7, 64, i16::MAX].map(|count| settings.delay_ms(count))
         };
-        assert_eq!(delays(1000), [1000, 2000, 32_000, 60_000, 60_000, 60_000]);
-        assert_eq!(delays(0), [0; 6]);
+        assert_eq!(delays(&[]), [1000, 2000, 4000, 5000, 5000, 5000, 5000]);
+        assert_eq!(delays(&[("backoff.ms", "1000")]), [1000, 2000, 4000, 8000, 60_000, 60_000, 60_000]);
+        assert_eq!(delays(&[("backoff.max.ms", "500")]), [500; 7]);
+        assert_eq!(delays(&[("backoff.ms", "0")]), [0; 7]);
     }
 }

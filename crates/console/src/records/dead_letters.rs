@@ -1,7 +1,7 @@
 //! The newest dead letters of a share group, and the command that replays them.
 
 use maud::{Markup, html};
-use ottla_admin::dead_letters::{DeadLetter, GROUP_HEADER};
+use ottla_admin::dead_letters::{DeadLetter, GROUP_HEADER, TOPIC_SETTING};
 use ottla_admin::lookups::PATIENCE;
 use ottla_client_sdk::{ConsumerRecord, ErrorCode, Isolation, Position, Resource, Topic};
 use tokio::time::timeout;
@@ -14,7 +14,6 @@ use crate::page::{self, Failure, Tone};
 use crate::visit::Visit;
 use crate::{format, legible};
 
-const TOPIC_SETTING: &str = "errors.deadletterqueue.topic.name";
 const LIMITS: Limits = Limits { rows: 10, kept_bytes: usize::MAX };
 /// Groups may share a topic, and their pages refresh often, so only this many recent offsets are searched.
 const SEARCHED_OFFSETS_MAX: usize = 1000;
@@ -30,13 +29,18 @@ pub(crate) async fn card(visit: &Visit, group: &str) -> Markup {
 async fn content(visit: &Visit, group: &str) -> Result<Markup, Failure> {
     let admin = visit.admin();
     let settings = admin.describe_configs(&Resource::Group(group.to_owned())).await?;
-    let name =
-        settings.iter().find(|entry| entry.key == TOPIC_SETTING).and_then(|entry| entry.value.as_deref());
-    let Some(name) = name.filter(|name| !name.is_empty()) else {
+    let setting = settings.into_iter().find(|entry| entry.key == TOPIC_SETTING).unwrap_or_default();
+    let Some(name) = setting.value.as_deref().filter(|name| !name.is_empty()) else {
         return Ok(html! {
             p.muted { "This group has no dead letter topic. The group setting " code { (TOPIC_SETTING) } " selects one." }
         });
     };
+    // Asking for a missing topic would add to the errors that brokers remember.
+    if setting.is_default && !admin.list_topics().await?.iter().any(|topic| topic.name == name) {
+        return Ok(html! {
+            p.muted { "The topic " code { (name) } " is created with the first dead letter. It does not exist yet, or you may not describe it." }
+        });
+    }
     let topic = match admin.describe_topic(name).await {
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
             return Ok(page::notice(

@@ -65,9 +65,9 @@ fn a_share_group_gets_a_backoff_only_when_all_leaders_know_it() {
         s.alter(32, "g", &[("ottla.share.retry.backoff.ms", 0, Some(ms))]);
         s
     };
-    set(SHARE_BACKOFF_LEVEL, "1000").check("32 'g' NONE");
-    set(SHARE_BACKOFF_LEVEL - 1, "0").check("32 'g' NONE");
-    set(SHARE_BACKOFF_LEVEL - 1, "1000").check(
+    set(SHARE_BACKOFF_LEVEL, "2000").check("32 'g' NONE");
+    set(SHARE_BACKOFF_LEVEL - 1, "1000").check("32 'g' NONE");
+    set(SHARE_BACKOFF_LEVEL - 1, "2000").check(
         "32 'g' INVALID_CONFIG: ottla.share.retry.backoff.ms needs ottla.version 10: upgrade all nodes, then run `ottla cluster upgrade`.",
     );
 }

@@ -110,6 +110,8 @@ pub struct ExplainClientsResponse {
     pub incomplete: bool,
     /// (versions 0+)
     pub connections: Vec<ExplainedConnection>,
+    /// The partitions of a share group for which this broker cannot write dead letters. (versions 0+, tag 0)
+    pub blocked_dead_letters: Vec<BlockedDeadLetters>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -125,7 +127,14 @@ impl ExplainClientsResponse {
         out.memory_ms = r.i64();
         out.incomplete = r.bool();
         out.connections = r.array(55, |r| ExplainedConnection::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.blocked_dead_letters = r.array(32, |r| BlockedDeadLetters::read(r, version)),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -138,7 +147,13 @@ impl ExplainClientsResponse {
         w.i64(self.memory_ms);
         w.bool(self.incomplete);
         w.array(&self.connections, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if !self.blocked_dead_letters.is_empty() {
+                w.tag(0, |w| {
+                    w.array(&self.blocked_dead_letters, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.
@@ -423,6 +438,55 @@ impl ExplainedConnection {
         w.str(&self.quota);
         w.array(&self.refusals, |w, x| x.write(w, version));
         w.array(&self.positions, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainClientsResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct BlockedDeadLetters {
+    /// The topic that the group reads. (versions 0+)
+    pub topic: Str,
+    /// (versions 0+)
+    pub partition_index: i32,
+    /// The first record that waits for its dead letter. (versions 0+)
+    pub first_offset: i64,
+    /// How many records wait. (versions 0+)
+    pub count: i64,
+    /// When the first failed attempt began. (versions 0+)
+    pub age_ms: i64,
+    /// (versions 0+)
+    pub dead_letter_topic: Str,
+    /// Why the last attempt has failed. (versions 0+)
+    pub reason: Str,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl BlockedDeadLetters {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.topic = r.str();
+        out.partition_index = r.i32();
+        out.first_offset = r.i64();
+        out.count = r.i64();
+        out.age_ms = r.i64();
+        out.dead_letter_topic = r.str();
+        out.reason = r.str();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.topic);
+        w.i32(self.partition_index);
+        w.i64(self.first_offset);
+        w.i64(self.count);
+        w.i64(self.age_ms);
+        w.str(&self.dead_letter_topic);
+        w.str(&self.reason);
         w.unknown_tags(&self.unknown_tags);
     }
 }

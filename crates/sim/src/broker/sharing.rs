@@ -30,8 +30,7 @@ static SETTINGS: ShareSettings = ShareSettings {
     is_renewal_enabled: false,
     is_read_committed: false,
     offset_reset: OffsetReset::Earliest,
-    dead_letter_topic: None,
-    copies_records: false,
+    has_dead_letters: false,
 };
 
 impl Hosted for ShareStateShard {

@@ -74,7 +74,17 @@ fn who_follows_ends_with_its_reader_though_nothing_comes() {
 fn a_share_group_gets_again_only_what_was_not_written() {
     let broker = Broker::start_default();
     said(&broker, &["topic", "create", "t"]);
-    said(&broker, &["config", "set", "group", "g", "share.auto.offset.reset=earliest"]);
+    said(
+        &broker,
+        &[
+            "config",
+            "set",
+            "group",
+            "g",
+            "share.auto.offset.reset=earliest",
+            "ottla.share.retry.backoff.ms=0",
+        ],
+    );
     said_with(&broker, &["produce", "t"], b"1\n2\n3\n");
     let share = |count| ["consume", "t", "--share", "g", "--count", count];
     let full = std::fs::File::create("/dev/full").expect("Linux has it");

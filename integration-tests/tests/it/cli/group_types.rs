@@ -159,6 +159,8 @@ fn a_dead_letter_topic_that_is_missing_or_not_enabled_causes_a_warning() {
     assert!(warning("dlq.typo").contains("dlq.typo does not exist"));
     assert!(warning("dlq.plain").contains("dlq.plain is not enabled"));
     assert_eq!([warning("dlq.jobs"), warning("")], ["", ""]);
+    let illegal = run(&broker, &["config", "set", "group", "g", "errors.deadletterqueue.topic.name=dlq.a b"]);
+    assert!(text(&illegal.stderr).contains("Topic name is invalid"), "{illegal:?}");
 }
 
 #[test]

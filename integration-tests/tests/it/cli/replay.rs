@@ -271,23 +271,41 @@ fn the_dead_letter_of_a_streams_punctuator_has_no_record_to_replay() {
 }
 
 #[test]
-fn dead_letters_of_a_share_group_return_with_fresh_attempts() {
+fn dead_letters_of_a_share_group_are_reported_and_return_with_fresh_attempts() {
     let broker = Broker::start_with(QUICK_GROUPS);
-    ok(&broker, "topic create t dlq.t --config errors.deadletterqueue.group.enable=true");
-    ok(
-        &broker,
-        "config set group g share.auto.offset.reset=earliest errors.deadletterqueue.topic.name=dlq.t",
-    );
+    ok(&broker, "topic create t --config retention.ms=-1");
+    ok(&broker, "config set group g share.auto.offset.reset=earliest share.delivery.count.limit=2");
+    ok(&broker, "config set group g errors.deadletterqueue.topic.name=dlq.typo");
     run(&broker, "produce t -k = -H trace=1", "a=1\n", 0);
+    let finding = |cause: &str| {
+        rows(&broker, &["group", "why", "g"])
+            .into_iter()
+            .find(|row| row["cause"] == cause)
+            .map(|it| it.to_string())
+    };
     sdk::run(async {
         let client = sdk::client(&broker.bootstrap()).await;
         let mut member = client.consumer().share_group("g").subscribe(["t"]).start().expect("valid options");
-        member.recv().await.expect("a record").reject();
-        member.commit().await.expect("acknowledged");
-        ok(&broker, "consume dlq.t --follow --count 1");
-        ok(&broker, "replay dlq.t --yes");
+        for _ in 0..2 {
+            member.recv().await.expect("a record").release();
+            member.commit().await.expect("acknowledged");
+        }
+        let blocked = wait_until(TIMEOUT, "the failure", || finding("dead-letters-blocked"));
+        assert!(blocked.contains("dlq.typo") && blocked.contains("does not exist"), "{blocked}");
+
+        ok(&broker, "config unset group g errors.deadletterqueue.topic.name");
+        let found = wait_until(TIMEOUT, "the dead letter", || finding("dead-letters"));
+        assert!(
+            found.contains("offset 0 of t-0 was given up") && found.contains("ottla replay dlq.g`"),
+            "{found}"
+        );
+        assert!(ok(&broker, "config describe topic dlq.g retention.ms").contains("-1"));
+        ok(&broker, "replay dlq.g --yes");
         let record = member.recv().await.expect("a record");
-        assert_eq!((record.offset(), record.delivery_count(), record.value()), (1, 1, Some(&b"1"[..])));
+        assert_eq!((record.offset(), record.delivery_count()), (1, 1));
+        assert_eq!((record.key(), record.value()), (Some(&b"a"[..]), Some(&b"1"[..])));
+        assert!(record.headers().any(|header| header == (&b"trace"[..], Some(&b"1"[..]))));
+        assert_eq!(finding("dead-letters"), None);
     });
 }
 

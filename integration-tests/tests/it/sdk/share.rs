@@ -10,15 +10,16 @@ use ottla_integration_tests::{Broker, Cluster};
 
 use super::consumer_protocol::{create, write};
 
-/// A topic, and a group of the same name that reads it from the beginning.
+/// A topic, and a group of the same name that reads it from the beginning, without a backoff.
 pub(super) async fn queue(client: &Client, name: &str, partitions: i32) -> ShareOptions {
     create(client, name, partitions).await;
     from_beginning(client, name).await
 }
 
 async fn from_beginning(client: &Client, name: &str) -> ShareOptions {
-    let earliest = ConfigChange::Set("share.auto.offset.reset".to_owned(), "earliest".to_owned());
-    client.admin().alter_configs(&Resource::Group(name.to_owned()), &[earliest]).await.expect("set");
+    let settings = [("share.auto.offset.reset", "earliest"), ("ottla.share.retry.backoff.ms", "0")];
+    let changes = settings.map(|(key, value)| ConfigChange::Set(key.to_owned(), value.to_owned()));
+    client.admin().alter_configs(&Resource::Group(name.to_owned()), &changes).await.expect("set");
     client.consumer().share_group(name).subscribe([name])
 }
 

@@ -17,8 +17,14 @@ const OVERTAKEN_IN_MS_MAX: f64 = 3_600_000.0;
 /// The default of `max.poll.interval.ms`. Until then a member may be busy with a record.
 const BUSY_MS_MAX: i64 = 300_000;
 /// These say why an offset stands still, and no record is to blame.
-const HINDRANCES: [Cause; 5] =
-    [Cause::GroupDenied, Cause::TopicDenied, Cause::NoLeader, Cause::OpenTransaction, Cause::OffsetsPending];
+const HINDRANCES: [Cause; 6] = [
+    Cause::GroupDenied,
+    Cause::TopicDenied,
+    Cause::NoLeader,
+    Cause::OpenTransaction,
+    Cause::OffsetsPending,
+    Cause::DeadLettersBlocked,
+];
 
 impl Wait {
     /// `(6 min, 98 restarts)`
@@ -173,7 +179,7 @@ impl Course {
         let guess = match (wait.restarts, wait.recommits) {
             (1.., _) => "The consumers keep restarting without committing. Check their logs.",
             _ if self.is_share => {
-                "The consumers are holding that record, keep releasing it, or have stopped fetching. With `ottla.share.retry.backoff.ms`, a released record may be waiting for its next delivery."
+                "The consumers are holding that record, keep releasing it, or have stopped fetching. A released record waits for `ottla.share.retry.backoff.ms` before its next delivery."
             }
             (_, 1..) => "The consumer is running, but keeps retrying a record or has paused the partition.",
             _ => {

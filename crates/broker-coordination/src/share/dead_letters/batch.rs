@@ -54,6 +54,10 @@ impl Letters {
         self.queue.len()
     }
 
+    pub(super) fn first_offset(&self) -> Option<i64> {
+        self.queue.front().map(|(offset, ..)| *offset)
+    }
+
     /// The partition of the original records, if they are wanted.
     pub(super) fn to_read(&self) -> Option<&Arc<Partition>> {
         self.copies_records.then_some(&self.source)
@@ -83,7 +87,7 @@ impl Letters {
     }
 
     fn next_offset(&self, batch: &Filling) -> Option<i64> {
-        self.queue.front().filter(|_| !batch.is_full).map(|(offset, ..)| *offset)
+        self.first_offset().filter(|_| !batch.is_full)
     }
 
     /// The stored batch that holds the offset, or the next one.

@@ -11,7 +11,6 @@ use ottla_protocol::generated::ErrorCode;
 use tokio::sync::oneshot;
 
 use super::{Deliveries, Inner, Stored};
-use crate::limits::DEAD_LETTERS_AT_ONCE;
 
 type Asker = oneshot::Sender<Result<(), ErrorCode>>;
 
@@ -33,7 +32,6 @@ pub(super) struct Progress {
     /// When the latest read or write ended, or the latest check for a reset began.
     asked_at_ms: i64,
     is_running: bool,
-    is_archiving: bool,
 }
 
 impl Progress {
@@ -55,7 +53,12 @@ impl Progress {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        !self.is_running && !self.is_archiving
+        !self.is_running
+    }
+
+    /// The outcome of the next write, if the machine has changes that no write has taken yet.
+    pub(super) fn pending_write(&mut self) -> Option<Stored> {
+        self.is_write_wanted.then(|| self.next_write())
     }
 
     pub(super) fn abandon(&mut self) {
@@ -141,7 +144,7 @@ impl Deliveries {
         }
     }
 
-    fn run(self: &Arc<Self>, inner: &mut Inner) {
+    pub(super) fn run(self: &Arc<Self>, inner: &mut Inner) {
         if inner.is_retired || inner.storing.failure.is_some() || inner.storing.is_running {
             return;
         }
@@ -256,34 +259,6 @@ impl Deliveries {
             None if is_final(code) => inner.wake(),
             Some(_) | None => {}
         }
-    }
-
-    /// Has records written to the dead-letter topic, if any wait for that. Acknowledgements go on meanwhile.
-    fn archive(self: &Arc<Self>, inner: &mut Inner) {
-        let Some(machine) = inner.machine.as_ref().filter(|_| !inner.storing.is_archiving) else { return };
-        let letters = machine.dead_letters(DEAD_LETTERS_AT_ONCE);
-        if letters.is_empty() {
-            return;
-        }
-        inner.storing.is_archiving = true;
-        // A record whose end is not stored could be delivered again, and be accepted although it has a dead letter.
-        let stored = inner.storing.is_write_wanted.then(|| inner.storing.next_write());
-        let (this, settings) = (self.clone(), inner.settings.clone());
-        self.services.peers.spawn(async move {
-            let is_stored = match stored {
-                Some(stored) => stored.await == Ok(Ok(())),
-                None => true,
-            };
-            if is_stored {
-                this.services.dead_letters.write(&this.key, &this.partition, &letters, &settings).await;
-            }
-            let mut inner = this.lock();
-            inner.storing.is_archiving = false;
-            if is_stored {
-                inner.change(|machine, _| machine.archive(&letters));
-                this.settle(&mut inner);
-            }
-        });
     }
 }
 

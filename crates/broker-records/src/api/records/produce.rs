@@ -193,6 +193,7 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     }
     let image = state.image();
     let access = state.authorization.access(connection, ApiKey::Produce, call.rights, || image.clone());
+    let access = access.filter(|_| !produce_guard::is_dead_letters_of_broker(&call, &request, &image));
     let verdict =
         access.map_or(Verdict::Allowed, |access| produce_guard::guard(&mut request, &access, call.version));
     let rest = match verdict {

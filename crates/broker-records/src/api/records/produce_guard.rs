@@ -4,18 +4,38 @@ use std::cell::LazyCell;
 
 use ottla_broker_clients::security::authorization::{Access, refusal};
 use ottla_cluster::acl::{Operation, ResourceType};
+use ottla_cluster::image::MetadataImage;
+use ottla_cluster::share::dead_letter_topic::takes_dead_letters;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use ottla_protocol::wire::Str;
 
+use crate::api::call::Call;
+use crate::api::metering::is_from_broker;
 use crate::api::verdict::{Verdict, take_out};
 
 const TOPIC: ResourceType = ResourceType::Topic;
 
 /// First Produce version that names topics by id (KIP-516).
 const PRODUCE_IDS_SINCE: i16 = 13;
+
+/// Whether another broker writes to a dead-letter topic, for which it needs no permission. It may have just created the topic: if `image`
+/// lacks that, the handler refuses the request with a retriable error, and no denial is logged.
+pub(super) fn is_dead_letters_of_broker(
+    call: &Call,
+    request: &ProduceRequest,
+    image: &MetadataImage,
+) -> bool {
+    let is_permitted = |topic: &TopicProduceData| {
+        image.topic_by_name(&topic.name).is_none() || takes_dead_letters(image, &topic.name)
+    };
+    call.version < PRODUCE_IDS_SINCE
+        && request.transactional_id.is_none()
+        && is_from_broker(&call.state, &call.connection, call.key, Some(call.sender().client_id))
+        && request.topic_data.iter().all(is_permitted)
+}
 
 /// Removes the topics that the client may not write to.
 pub fn guard(request: &mut ProduceRequest, access: &Access, version: i16) -> Verdict<ProduceResponse> {

@@ -19,6 +19,7 @@ pub(crate) fn handle(context: &Context, request: &ExplainClientsRequest) -> Expl
         memory_ms: observations.reach(now).as_millis().try_into().unwrap_or(i64::MAX),
         incomplete: clients.len() < request.clients.len()
             || names.any(|name| name.len() > OBSERVED_NAME_BYTES_MAX),
+        blocked_dead_letters: state.share_partitions.blocked_dead_letters(group_id),
         ..Default::default()
     };
     let mut budget = ResponseBudget::new(&state.config);

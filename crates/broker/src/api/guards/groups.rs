@@ -192,6 +192,7 @@ impl Guarded for ExplainClientsRequest {
         Verdict::PartlyAllowed(Box::new(move |response| {
             let sees = |topic: &str| access.sees(Operation::Describe, ResourceType::Topic, Some(topic));
             let sees_principals = access.sees_cluster(Operation::Describe);
+            response.blocked_dead_letters.retain(|blocked| sees(&blocked.topic));
             for connection in &mut response.connections {
                 connection.principal.take_if(|_| !sees_principals);
                 connection.positions.retain(|position| sees(&position.topic));

@@ -9,13 +9,19 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::delete_share_group_state::{
     self as delete, DeleteShareGroupStateRequest, DeleteShareGroupStateResponse,
 };
+use ottla_protocol::generated::explain_clients::{ExplainClientsRequest, ExplainClientsResponse};
+use ottla_protocol::generated::produce::{
+    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+};
 use ottla_protocol::generated::share_fetch::{
     AcknowledgementBatch, FetchTopic, ShareFetchRequest, ShareFetchResponse,
 };
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::records::Compression;
+use ottla_protocol::sasl::{SaslLogin, SaslMechanism};
+use ottla_protocol::wire::Records;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
-use ottla_transport::client::Client;
+use ottla_transport::client::{Client, ClientOptions};
 
 use crate::tests::hardening::gates::{Gate, GatedFiles};
 use crate::tests::hardening::rights::{self, allow, disallow, log_in};
@@ -31,6 +37,10 @@ const SETTINGS: [&str; 4] = [
     "transaction.state.log.num.partitions=1",
     "group.share.min.record.lock.duration.ms=1000",
 ];
+
+const NO_BACKOFF: (&str, &str) = ("ottla.share.retry.backoff.ms", "0");
+const ENABLED: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
+const TOPIC_NAME: &str = "errors.deadletterqueue.topic.name";
 
 /// A broker with the topic `jobs`.
 struct Queue {
@@ -83,6 +93,18 @@ impl Queue {
         until("the dead letters", || async { read().await.len() >= count }).await;
         read().await
     }
+
+    /// The first offset and the number of the records whose dead letters cannot be written, with the topic and the reason.
+    async fn blocked(&self) -> String {
+        let request = ExplainClientsRequest { group_id: GROUP.into(), ..Default::default() };
+        let response: ExplainClientsResponse = self.broker.client.call(&request, 0).await.unwrap();
+        let Some(it) = response.blocked_dead_letters.first() else { return String::new() };
+        format!("{}+{} {}: {}", it.first_offset, it.count, it.dead_letter_topic, it.reason)
+    }
+
+    async fn until_blocked(&self, start: &str) {
+        until(start, || async { self.blocked().await.starts_with(start) }).await;
+    }
 }
 
 fn values(values: &[&str]) -> Vec<u8> {
@@ -91,7 +113,7 @@ fn values(values: &[&str]) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_get_different_records_and_only_the_batches_that_hold_them() {
-    let queue = Queue::start(0, &[]).await;
+    let queue = Queue::start(0, &[NO_BACKOFF]).await;
     for batch in [["a", "b"], ["c", "d"], ["e", "f"]] {
         queue.produce(values(&batch)).await;
     }
@@ -116,7 +138,7 @@ async fn members_get_different_records_and_only_the_batches_that_hold_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_fetch_gets_records_that_arrive_are_released_or_are_left_behind() {
-    let queue = Queue::start(0, &[("share.record.lock.duration.ms", "60000")]).await;
+    let queue = Queue::start(0, &[NO_BACKOFF, ("share.record.lock.duration.ms", "60000")]).await;
     let (mut first, mut second) = (queue.consumer("first").await, queue.consumer("second").await);
     first.gets_nothing().await;
     second.gets_nothing().await;
@@ -292,8 +314,8 @@ async fn a_group_begins_by_duration_follows_a_reset_and_passes_deleted_records()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn open_and_aborted_transactions_are_hidden_from_a_share_group_with_read_committed() {
-    let queue = Queue::start(0, &[("share.isolation.level", "read_committed")]).await;
+async fn open_and_aborted_transactions_are_hidden_from_a_share_group_by_default() {
+    let queue = Queue::start(0, &[]).await;
     let (client, mut consumer) = (&queue.broker.client, queue.consumer("member").await);
     let producer = init(client).await;
     producer.send(client, client, "jobs", 0, "aborted").await;
@@ -311,12 +333,13 @@ async fn open_and_aborted_transactions_are_hidden_from_a_share_group_with_read_c
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_and_exhausted_records_become_dead_letters() {
     let settings = [
-        ("errors.deadletterqueue.topic.name", "dlq.jobs"),
+        NO_BACKOFF,
+        (TOPIC_NAME, "dlq.jobs"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
         ("share.delivery.count.limit", "2"),
     ];
     let queue = Queue::start(0, &settings).await;
-    let small = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "400")];
+    let small = [ENABLED, ("max.message.bytes", "400")];
     assert_eq!(queue.broker.create("dlq.jobs", 1, &small).await, NONE);
     queue.produce(values(&["good", "bad", &"long".repeat(100), "hard"])).await;
     let mut consumer = queue.consumer("member").await;
@@ -334,32 +357,119 @@ async fn rejected_and_exhausted_records_become_dead_letters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_letters_go_only_to_topics_that_are_meant_for_them() {
-    let queue = Queue::start(0, &[]).await;
-    assert_eq!(
-        queue.broker.create("payments", 1, &[("errors.deadletterqueue.group.enable", "true")]).await,
-        NONE
-    );
-    assert_eq!(queue.broker.create("dlq.closed", 1, &[]).await, NONE);
-    let enabled = [("errors.deadletterqueue.group.enable", "true")];
-    assert_eq!(queue.broker.create("dlq.copied", 1, &enabled).await, NONE);
-    queue.broker.claim("dlq.copied").await;
-    queue.produce(batch(5)).await;
+async fn the_default_topic_is_created_and_gets_dead_letters_without_a_payload() {
+    let settings =
+        [&SETTINGS[..], &["auto.create.topics.enable=false", "log.cleanup.policy=compact"]].concat();
+    let queue = Queue::on(TestBroker::start_with(&FaultyFiles::new(), &settings).await, 0, &[]).await;
+    queue.broker.configure_resource(2, "jobs", "cleanup.policy", "delete").await;
+    queue.produce(values(&["secret"])).await;
     let mut consumer = queue.consumer("member").await;
     consumer.fetch(10).await;
-    let failed = &queue.broker.shell.metrics.share.dead_letters_failed;
-    for (offset, topic) in (0..).zip(["payments", "dlq.closed", "dlq.copied", "dlq.missing"]) {
-        queue.broker.configure_resource(32, GROUP, "errors.deadletterqueue.topic.name", topic).await;
-        assert_eq!(consumer.acknowledge(offset..offset + 1, &[REJECT]).await, ErrorCode::None);
-        until(topic, || async { failed.get() == offset.unsigned_abs() + 1 }).await;
-    }
-    queue.broker.configure("", "errors.deadletterqueue.auto.create.topics.enable", "true").await;
-    assert_eq!(consumer.acknowledge(4..5, &[REJECT]).await, ErrorCode::None);
+    assert_eq!(consumer.acknowledge(0..1, &[REJECT]).await, ErrorCode::None);
     assert_eq!(
-        queue.dead_letters("dlq.missing", 1).await,
-        ["- jobs 0 4 workers 1 Offset rejected by client."]
+        queue.dead_letters("dlq.workers", 1).await,
+        ["- jobs 0 0 workers 1 Offset rejected by client."]
     );
     queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_default_topic_gets_another_name_if_an_ordinary_or_a_colliding_topic_exists() {
+    for taken in ["dlq.workers", "dlq_workers"] {
+        let queue = Queue::start(0, &[]).await;
+        assert_eq!(queue.broker.create(taken, 1, &[]).await, NONE);
+        queue.produce(batch(1)).await;
+        let mut consumer = queue.consumer("member").await;
+        consumer.fetch(10).await;
+        assert_eq!(consumer.acknowledge(0..1, &[REJECT]).await, ErrorCode::None);
+        assert_eq!(queue.dead_letters("dlq.workers-cca5c3a9", 1).await.len(), 1);
+        assert_eq!(queue.dead_letters(taken, 0).await, [""; 0]);
+        queue.broker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_waits_for_a_usable_topic_across_a_crash() {
+    let queue = Queue::start(0, &[(TOPIC_NAME, "payments")]).await;
+    let tiny = [ENABLED, ("max.message.bytes", "100")];
+    for (topic, settings) in [
+        ("payments", &tiny[..1]),
+        ("dlq.plain", &tiny[..0]),
+        ("dlq.copied", &tiny[..1]),
+        ("dlq.tiny", &tiny[..]),
+    ] {
+        assert_eq!(queue.broker.create(topic, 1, settings).await, NONE);
+    }
+    queue.broker.claim("dlq.copied").await;
+    queue.produce(batch(3)).await;
+    let mut consumer = queue.consumer("member").await;
+    consumer.fetch(10).await;
+    assert_eq!(consumer.acknowledge(0..3, &[ACCEPT, REJECT, REJECT]).await, ErrorCode::None);
+    queue.until_blocked("1+2 payments: the topic's name must begin").await;
+    for topic in ["dlq.plain", "dlq.copied", "dlq.tiny"] {
+        queue.broker.configure_resource(32, GROUP, TOPIC_NAME, topic).await;
+        queue.until_blocked(&format!("1+2 {topic}: ")).await;
+    }
+    assert!(queue.broker.shell.metrics.share.dead_letters_failed.get() >= 4);
+
+    queue.broker.configure_resource(32, GROUP, TOPIC_NAME, "dlq.missing").await;
+    let queue = queue.crashed(Survival::All).await;
+    queue.produce(batch(1)).await;
+    assert_eq!(queue.consumer("member").await.fetch(10).await, [(3..4, 1)]);
+    queue.until_blocked("1+2 dlq.missing: the topic does not exist").await;
+    queue.broker.configure("", "errors.deadletterqueue.auto.create.topics.enable", "true").await;
+    let expected = [1, 2].map(|offset| format!("- jobs 0 {offset} workers 1 Offset rejected by client."));
+    assert_eq!(queue.dead_letters("dlq.missing", 2).await, expected);
+    until("the end of the failure", || async { queue.blocked().await.is_empty() }).await;
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_dead_letters_end_with_an_empty_topic_name_or_with_their_group() {
+    let queue = Queue::start(0, &[]).await;
+    queue.produce(batch(2)).await;
+    let mut consumer = queue.consumer("member").await;
+    consumer.fetch(10).await;
+    for offset in [0, 1] {
+        queue.broker.configure_resource(32, GROUP, TOPIC_NAME, "dlq.missing").await;
+        assert_eq!(consumer.acknowledge(offset..offset + 1, &[REJECT]).await, ErrorCode::None);
+        queue.until_blocked(&format!("{offset}+1 dlq.missing")).await;
+        match offset {
+            0 => queue.broker.configure_resource(32, GROUP, TOPIC_NAME, "").await,
+            _ => queue.delete_state().await,
+        }
+        until("the end of the failure", || async { queue.blocked().await.is_empty() }).await;
+    }
+    assert_eq!(queue.broker.shell.metrics.share.dead_letters.get(), 0);
+    queue.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_brokers_write_to_dead_letter_topics_without_an_acl() {
+    let broker = rights::started(&[]).await;
+    assert_eq!(broker.create("dlq.workers", 1, &[ENABLED]).await, NONE);
+    assert_eq!(broker.create("dlq.plain", 1, &[]).await, NONE);
+    allow(&broker, "alice", Operation::ClusterAction, ResourceType::Cluster, "kafka-cluster").await;
+    for (user, topic, expected) in [
+        ("alice", "dlq.workers", ErrorCode::None),
+        ("alice", "dlq.plain", ErrorCode::TopicAuthorizationFailed),
+        ("eve", "dlq.workers", ErrorCode::TopicAuthorizationFailed),
+    ] {
+        let login = SaslLogin { mechanism: SaslMechanism::Plain, user: user.into(), password: "x".into() };
+        let options = ClientOptions {
+            login: Some(login),
+            client_id: Some("broker-2-producer".into()),
+            ..Default::default()
+        };
+        let client = Client::connect_with(broker.broker.addresses()[1], options).await.unwrap();
+        let data = PartitionProduceData { records: Records::Bytes(batch(1).into()), ..Default::default() };
+        let topic = TopicProduceData { name: topic.into(), partition_data: vec![data], ..Default::default() };
+        let request =
+            ProduceRequest { acks: -1, timeout_ms: 20_000, topic_data: vec![topic], ..Default::default() };
+        let response: ProduceResponse = client.call(&request, 12).await.unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].error_code, expected.code(), "{user}");
+    }
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -428,7 +538,7 @@ async fn records_are_acknowledged_while_another_member_waits_for_the_pacer() {
         let files = FaultyFiles::new();
         let gated = GatedFiles::new(files.clone());
         let start = || TestBroker::start_on(&files, Arc::new(gated.clone()), &SETTINGS);
-        let mut queue = Queue::on(start().await, 0, &[]).await;
+        let mut queue = Queue::on(start().await, 0, &[NO_BACKOFF]).await;
         for _ in 0..2 {
             // Too large for a write buffer.
             queue.produce(batch_of(&[(now_ms(), &"v".repeat(100_000))], Compression::None)).await;

@@ -388,6 +388,7 @@ async fn a_share_group_and_its_dead_letters_wait_for_the_bucket_and_skip_nothing
     let (bucket, broker) = started(&[HASTY, "share.coordinator.state.topic.num.partitions=1"]).await;
     for (name, value) in [
         ("share.auto.offset.reset", "by_duration:PT1H"),
+        ("ottla.share.retry.backoff.ms", "0"),
         ("errors.deadletterqueue.topic.name", "dlq.t"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ] {

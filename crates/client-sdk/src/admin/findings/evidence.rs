@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::field_values::group_event;
-use ottla_protocol::generated::explain_clients::{ExplainedConnection, ExplainedPosition};
+use ottla_protocol::generated::explain_clients::{
+    BlockedDeadLetters, ExplainedConnection, ExplainedPosition,
+};
 use ottla_protocol::wire::Str;
 
 use super::overdue::Overdue;
@@ -54,6 +56,7 @@ pub(super) struct Evidence {
     pub pending_topics: Vec<String>,
     /// Settings of a share group.
     pub share_settings: BTreeMap<String, String>,
+    pub blocked_dead_letters: Vec<BlockedDeadLetters>,
     pub connections: Vec<ExplainedConnection>,
     /// For how long `connections` has everything, so that what it lacks did not happen.
     pub complete_ms: i64,

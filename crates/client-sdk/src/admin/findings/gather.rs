@@ -99,7 +99,10 @@ impl Admin {
         if answers.len() == brokers_count && answers.values().all(|answer| !answer.incomplete) {
             evidence.complete_ms = answers.values().map(|answer| answer.memory_ms).min().unwrap_or(0);
         }
-        evidence.connections = answers.into_values().flat_map(|answer| answer.connections).collect();
+        for answer in answers.into_values() {
+            evidence.connections.extend(answer.connections);
+            evidence.blocked_dead_letters.extend(answer.blocked_dead_letters);
+        }
     }
 
     async fn explain_clients(

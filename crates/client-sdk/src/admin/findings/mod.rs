@@ -2,6 +2,7 @@
 //!
 //! A healthy group has no findings, so a rule that lacks evidence says nothing.
 
+mod dead_letters;
 pub(crate) mod evidence;
 mod expiry;
 pub(crate) mod gather;
@@ -60,6 +61,8 @@ pub enum Cause {
     OffsetsExpired,
     /// The group waits for the committed offsets that a restore or a migration stores when it ends.
     OffsetsPending,
+    /// Records of a share group cannot be finished, because their dead letters cannot be written.
+    DeadLettersBlocked,
 }
 
 impl Cause {
@@ -83,6 +86,7 @@ impl Cause {
             Cause::NoSubscription => "no-subscription",
             Cause::OffsetsExpired => "offsets-expired",
             Cause::OffsetsPending => "offsets-pending",
+            Cause::DeadLettersBlocked => "dead-letters-blocked",
         }
     }
 }
@@ -149,6 +153,7 @@ fn judge(evidence: &Evidence) -> Vec<Finding> {
     let mut findings = refusals::find(evidence);
     findings.extend(partitions::find(evidence));
     findings.extend(pending::find(evidence));
+    findings.extend(dead_letters::find(evidence));
     let of_members = members::find(evidence, &findings);
     findings.extend(of_members);
     findings.extend(expiry::find(evidence));

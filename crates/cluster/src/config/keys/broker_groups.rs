@@ -17,10 +17,10 @@ keys! {
         KeyDef::new("add.partitions.to.txn.retry.backoff.max.ms", Int, Some("100"), ReadOnly, Any, OWN_PAUSES);
     pub const ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS: Key<i32> =
         KeyDef::new("add.partitions.to.txn.retry.backoff.ms", Int, Some("20"), ReadOnly, Any, OWN_PAUSES);
-    pub const ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE: Key<bool> = KeyDef::new(
-        "errors.deadletterqueue.auto.create.topics.enable", Boolean, Some("false"), ClusterWide, Any,
-        Honoured("Whether a share group's dead-letter topic is created if it is missing."),
-    );
+    pub const ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE: Key<Option<bool>> = KeyDef::new(
+        "errors.deadletterqueue.auto.create.topics.enable", Boolean, None, ClusterWide, Any,
+        Honoured("Whether a share group's dead-letter topic is created if it is missing. If this is unset, a group's default topic is created, and one that errors.deadletterqueue.topic.name names is not."),
+    ).differs_from_kafka(Some("false"));
     pub const ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX: Key<String> = KeyDef::new(
         "errors.deadletterqueue.topic.name.prefix", Text, Some("dlq."), ClusterWide, Any,
         Honoured("What the names of dead-letter topics must begin with."),

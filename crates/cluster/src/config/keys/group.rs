@@ -26,18 +26,18 @@ keys! {
     ).min(broker::GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS).max(broker::GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS);
     pub const ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE: Key<bool> = KeyDef::new(
         "errors.deadletterqueue.copy.record.enable", Boolean, Some("false"), Group, Any,
-        Honoured("Whether a dead letter has the key and value of its record, and not only headers that say where it is."),
+        Honoured("Whether a dead letter has the key and value of its record, and not only headers that say where it is. Everybody who may read the dead-letter topic then sees them."),
     );
-    pub const ERRORS_DEADLETTERQUEUE_TOPIC_NAME: Key<String> = KeyDef::new(
-        "errors.deadletterqueue.topic.name", Text, Some(""), Group, DeadLetterTopic,
-        Honoured("The topic that gets a dead letter for each record that a share group rejects or gives up. Empty for none."),
-    );
+    pub const ERRORS_DEADLETTERQUEUE_TOPIC_NAME: Key<Option<String>> = KeyDef::new(
+        "errors.deadletterqueue.topic.name", Text, None, Group, DeadLetterTopic,
+        Honoured("The topic that gets a dead letter for each record that a share group rejects or gives up. If it is unset, that is dlq.GROUP. If it is empty, such records are dropped."),
+    ).differs_from_kafka(Some(""));
     pub const OTTLA_SHARE_RETRY_BACKOFF_MAX_MS: Key<i32> = KeyDef::new(
-        "ottla.share.retry.backoff.max.ms", Int, Some("60000"), Group, AtLeast(0),
-        Honoured("The longest delay of a record that a share consumer has released. It must be at least ottla.share.retry.backoff.ms."),
+        "ottla.share.retry.backoff.max.ms", Int, Some("5000"), Group, AtLeast(0),
+        Honoured("The longest delay of a record that a share consumer has released. If the group sets ottla.share.retry.backoff.ms, the maximum must be at least that value, and its default is 60000."),
     ).since(SHARE_BACKOFF_LEVEL);
     pub const OTTLA_SHARE_RETRY_BACKOFF_MS: Key<i32> = KeyDef::new(
-        "ottla.share.retry.backoff.ms", Int, Some("0"), Group, AtLeast(0),
+        "ottla.share.retry.backoff.ms", Int, Some("1000"), Group, AtLeast(0),
         Honoured("How long a record that a share consumer has released waits for its second delivery. The delay doubles with each further delivery. 0 for none."),
     ).since(SHARE_BACKOFF_LEVEL);
     pub const SHARE_ASSIGNMENT_INTERVAL_MS: Key<i32> = KeyDef::overriding(
@@ -59,9 +59,9 @@ keys! {
         Honoured("Interval between the heartbeats of a member."),
     ).min(broker::GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS).max(broker::GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS);
     pub const SHARE_ISOLATION_LEVEL: Key<String> = KeyDef::new(
-        "share.isolation.level", Text, Some("read_uncommitted"), Group, OneOf(&["read_committed", "read_uncommitted"]),
+        "share.isolation.level", Text, Some("read_committed"), Group, OneOf(&["read_committed", "read_uncommitted"]),
         Honoured("With read_committed, a share group gets no records of open or aborted transactions."),
-    );
+    ).differs_from_kafka(Some("read_uncommitted"));
     pub const SHARE_PARTITION_MAX_RECORD_LOCKS: Key<i32> = KeyDef::overriding(
         "share.partition.max.record.locks", Group, &[same(broker::GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS)],
         Honoured("How many records a share group may get beyond the first one that it has not finished, in each partition."),

@@ -6,7 +6,8 @@ use super::*;
 use crate::config::Layers;
 
 fn settings() -> ShareSettings {
-    ShareSettings { locks_max: 20, lock_duration_ms: 100, ..ShareSettings::resolve(&Layers::default()) }
+    let defaults = ShareSettings::resolve(&Layers::default());
+    ShareSettings { locks_max: 20, lock_duration_ms: 100, backoff_ms: 0, has_dead_letters: false, ..defaults }
 }
 
 fn with_backoff() -> ShareSettings {
@@ -240,8 +241,7 @@ fn the_start_waits_for_dead_letters_also_with_a_new_leader() {
         2..3 #2 DeliveryLimit
         > state
         from 4, 0 complete";
-    let dead_letter_topic = Some("dlq.t".to_owned());
-    check("0..4", &ShareSettings { dead_letter_topic, delivery_count_limit: 2, ..settings() }, script);
+    check("0..4", &ShareSettings { has_dead_letters: true, delivery_count_limit: 2, ..settings() }, script);
 }
 
 #[test]
@@ -274,8 +274,11 @@ fn a_released_record_waits_longer_each_time_but_not_after_its_last_delivery() {
         > due
         > archive
         0..1 #4 DeliveryLimit";
-    let dead_letter_topic = Some("dlq.t".to_owned());
-    check("0..1", &ShareSettings { dead_letter_topic, delivery_count_limit: 4, ..with_backoff() }, script);
+    check(
+        "0..1",
+        &ShareSettings { has_dead_letters: true, delivery_count_limit: 4, ..with_backoff() },
+        script,
+    );
 }
 
 #[test]
@@ -328,8 +331,7 @@ fn there_is_no_delay_after_an_expired_lock_a_closed_session_or_a_change_of_leade
 fn run_schedule(seed: u64, settings: ShareSettings) {
     let mut rng = Rng::new(seed);
     let mut below = |end: i64| rng.below(end.unsigned_abs()) as i64;
-    let settings =
-        ShareSettings { delivery_count_limit: 4, dead_letter_topic: Some("dlq.t".to_owned()), ..settings };
+    let settings = ShareSettings { delivery_count_limit: 4, has_dead_letters: true, ..settings };
     let (mut log, mut end) = (Vec::new(), 0);
     for _ in 0..40 {
         let start = end + if below(6) == 0 { below(30) } else { 0 };

@@ -97,6 +97,22 @@ FieldSchema::new("Positions", Type::Struct(&EXPLAINED_POSITION), 0, i16::MAX).ar
 ],
 };
 
+static BLOCKED_DEAD_LETTERS: StructSchema = StructSchema {
+    name: "BlockedDeadLetters",
+    fields: &[
+        FieldSchema::new("Topic", Type::Str, 0, i16::MAX)
+            .is("topicName")
+            .about("The topic that the group reads."),
+        FieldSchema::new("PartitionIndex", Type::Int32, 0, i16::MAX),
+        FieldSchema::new("FirstOffset", Type::Int64, 0, i16::MAX)
+            .about("The first record that waits for its dead letter."),
+        FieldSchema::new("Count", Type::Int64, 0, i16::MAX).about("How many records wait."),
+        FieldSchema::new("AgeMs", Type::Int64, 0, i16::MAX).about("When the first failed attempt began."),
+        FieldSchema::new("DeadLetterTopic", Type::Str, 0, i16::MAX).is("topicName"),
+        FieldSchema::new("Reason", Type::Str, 0, i16::MAX).about("Why the last attempt has failed."),
+    ],
+};
+
 pub(super) static EXPLAIN_CLIENTS_RESPONSE: Schema = Schema {
     name: "ExplainClientsResponse",
     kind: Kind::Response,
@@ -118,6 +134,10 @@ pub(super) static EXPLAIN_CLIENTS_RESPONSE: Schema = Schema {
         FieldSchema::new("Incomplete", Type::Bool, 0, i16::MAX)
             .about("Whether something was left out for lack of room, so that an absence proves nothing."),
         FieldSchema::new("Connections", Type::Struct(&EXPLAINED_CONNECTION), 0, i16::MAX).array(),
+        FieldSchema::new("BlockedDeadLetters", Type::Struct(&BLOCKED_DEAD_LETTERS), 0, i16::MAX)
+            .array()
+            .tag(0, 0, i16::MAX)
+            .about("The partitions of a share group for which this broker cannot write dead letters."),
     ],
     recode: recode::<crate::generated::explain_clients::ExplainClientsResponse>,
     decode: decode::<crate::generated::explain_clients::ExplainClientsResponse>,
