@@ -46,7 +46,7 @@ pub struct CopyArgs {
     /// Excludes all groups, with their committed offsets and ACLs
     #[arg(long, conflicts_with = "group")]
     no_groups: bool,
-    /// Excludes ACLs
+    /// Excludes ACLs; access control is then neither copied nor compared
     #[arg(long)]
     no_acls: bool,
     /// Excludes quotas
@@ -82,6 +82,7 @@ impl CopyArgs {
             groups: (self.no_groups || !self.group.is_empty()).then_some(groups),
             skips_acls: self.no_acls,
             syncs_acls: false,
+            allows_wider_access: false,
             skips_quotas: self.no_quotas,
             skips_damage: false,
         };

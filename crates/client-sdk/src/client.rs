@@ -416,6 +416,10 @@ impl Client {
         connections.entry(address.to_owned()).or_default().clone()
     }
 
+    pub(crate) fn login_name(&self) -> Option<&str> {
+        self.shared.options.connection.login.as_ref().map(|login| login.user.as_str())
+    }
+
     pub(crate) fn call_max(&self) -> Duration {
         self.shared.options.call_max
     }

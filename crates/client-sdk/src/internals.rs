@@ -55,6 +55,12 @@ pub fn time_limits(client: &Client) -> TimeLimits {
     }
 }
 
+/// The user's name, if the client logs in with a password.
+#[must_use]
+pub fn login_name(client: &Client) -> Option<&str> {
+    client.login_name()
+}
+
 /// Asks once whether the user may describe the cluster. If not, this client no longer asks for log directories, the quorum or the
 /// brokers' health, but fails as the cluster would. A program that asks for those on its own initiative would otherwise fill the audit
 /// trail with denials.

@@ -24,7 +24,8 @@
 //!
 //! Whatever a run cannot list or copy, and whatever `cluster::review` finds to differ, is a [`Note`] with a
 //! `kind`. Every run prints it. A mirror also stores it as a problem, which `ottla health`, the alert and a
-//! promotion show until the cause is removed or an operator accepts it (`decisions`).
+//! promotion show until the cause is removed or an operator accepts it (`decisions`). A new copy is refused
+//! if a difference would let clients read it that the source denies (`cluster::review::exposure`).
 
 mod backup;
 mod cluster;
@@ -94,18 +95,19 @@ pub fn migrate<'a>(
         let selection = &options.selection;
         let mut summary = if mode == Mode::Follow && !options.is_dry_run {
             let primary = ClusterSource::for_mirror(source, selection);
-            let standby = ClusterSink::for_mirror(target, selection, following).await?;
+            let standby = ClusterSink::for_mirror(source, target, selection, following).await?;
             standby
                 .with_heartbeats(Box::pin(engine::mirror::run(
                     &primary, &standby, following, options, observer,
                 )))
                 .await?
         } else {
+            let mut sink = ClusterSink::for_migration(source, target, selection);
             if mode == Mode::Follow {
-                let standby = ClusterSink::for_mirror(target, selection, following).await?;
+                let standby = ClusterSink::for_mirror(source, target, selection, following).await?;
                 engine::mirror::check_start(&ClusterSource::for_mirror(source, selection), &standby).await?;
+                sink = sink.continuing();
             }
-            let mut sink = ClusterSink::for_migration(target, selection);
             if !options.is_dry_run {
                 sink.notice_loss(source).await?;
             }
@@ -180,7 +182,7 @@ async fn restore_from(
     {
         cluster::require_settings(target, topic, &restore.settings).await?;
     }
-    let (mut sink, mut notes) = (ClusterSink::for_restore(target, restore), Vec::new());
+    let (mut sink, mut notes) = (ClusterSink::for_restore(target, restore, &options.selection), Vec::new());
     sink.expect_offsets(source, &options.selection).await?;
     if let Some(schemas) = schemas {
         // Their ids are taken before the long part begins, but not by a restore that is refused.

@@ -41,8 +41,12 @@ pub(crate) struct Catalog {
 pub(crate) struct Standing {
     /// The fingerprints of all its ACLs.
     pub acls: Option<BTreeSet<u64>>,
-    /// For a restore that omits the backup's ACLs: those that applied to each topic, by the topic's new name.
-    pub omitted_acls: BTreeMap<String, Vec<Acl>>,
+    /// Whether it has an authorizer, but its ACLs could not be read.
+    pub hides_acls: bool,
+    /// The ACLs that are not copied, as in a restore of selected topics.
+    pub omitted_acls: Vec<Acl>,
+    /// The former name of each topic that a restore renames, by its new name.
+    pub old_names: BTreeMap<String, String>,
     /// Its SCRAM users.
     pub users: Option<Vec<String>>,
     /// Whether the catalog's quotas were read.
@@ -53,6 +57,13 @@ pub(crate) struct Standing {
     pub origins: Option<Origins>,
     /// The keys and values that are set on each selected group.
     pub group_settings: BTreeMap<String, Vec<(String, String)>>,
+}
+
+impl Standing {
+    /// The name under which the source's ACLs know a topic of the catalog.
+    pub(crate) fn old_name<'a>(&'a self, topic: &'a str) -> &'a str {
+        self.old_names.get(topic).map_or(topic, String::as_str)
+    }
 }
 
 /// How a cluster authorizes its clients. Backups store it.
@@ -67,7 +78,8 @@ pub(crate) struct Security {
 pub(crate) struct AccessSettings {
     /// Whether any broker has `allow.everyone.if.no.acl.found`.
     pub allows_everyone: bool,
-    /// The distinct groups claims of the brokers. An empty string stands for a broker without one.
+    /// The distinct groups claims of the brokers. An empty string stands for a broker without one. The set is
+    /// empty for Kafka, which does not have the setting.
     pub groups_claims: BTreeSet<String>,
     pub super_users: BTreeSet<String>,
 }
@@ -80,6 +92,10 @@ pub(crate) struct Topic {
     pub origin: String,
     pub partitions: i32,
     pub replication_factor: i16,
+    /// Whether it has fewer replicas than its cluster gives to new topics. Only then may a copy have fewer
+    /// than the target's default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_below_default: bool,
     /// All settings that are in effect.
     pub settings: BTreeMap<String, Setting>,
 }

@@ -16,8 +16,10 @@ pub struct Selection {
     /// `None` for all.
     pub groups: Option<Pattern>,
     pub skips_acls: bool,
-    /// Whether ACLs that were copied, and that the source no longer has, are removed on the target.
+    /// Whether the source's revocations also apply to clients that have moved to finished topics of the target.
     pub syncs_acls: bool,
+    /// Whether a new copy is made even if clients that the source denies could read it.
+    pub allows_wider_access: bool,
     pub skips_quotas: bool,
     /// Whether a backup or a restore leaves out what cannot be read, instead of failing.
     pub skips_damage: bool,

@@ -16,7 +16,7 @@ use crate::decisions::RESTORED_FROM;
 use crate::error::Error;
 use crate::late_records::{self, LateRecords};
 use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic, now_ms};
-use crate::options::Restore;
+use crate::options::{Restore, Selection};
 use crate::report::{Missing, Note, Observer, Progress, Stage};
 use crate::salvage::Salvage;
 
@@ -57,6 +57,15 @@ pub(crate) fn new_names<'a>(
         )));
     }
     Ok(names)
+}
+
+/// The former names of the renamed topics among [`new_names`], unless ACLs are excluded.
+pub(crate) fn old_names(
+    new_names: &BTreeMap<String, String>,
+    selection: &Selection,
+) -> BTreeMap<String, String> {
+    let renamed = new_names.iter().filter(|(old, new)| old != new && !selection.skips_acls);
+    renamed.map(|(old, new)| (new.clone(), old.clone())).collect()
 }
 
 /// Where the records of a restore come from.

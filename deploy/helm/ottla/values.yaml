@@ -235,11 +235,9 @@ mirror:
   topics: []
   excludeTopics: []
   groups: []
-  # Whether ACLs that are changed or removed on the source are changed or removed here.
-  syncAcls: false
   # With auth, the mirror's user in this cluster. Empty: the first of auth.superUsers.
   user: ""
-  # More arguments of `ottla migrate`, such as --rate=50MiB.
+  # More arguments of `ottla migrate`, such as --rate=50MiB or --allow-wider-access.
   extraArgs: []
   resources:
     requests: {cpu: 250m, memory: 256Mi}

@@ -55,7 +55,8 @@ pub struct MigrateArgs {
     finish: bool,
     /// Makes the topics of a standby writable without contacting the source, and aborts their open transactions
     #[arg(long, group = "source", conflicts_with_all = [
-        "from", "from_profile", "from_command_config", "ending", "failback", "sync_acls", "quick", "group", "no_groups", "no_acls", "rate", "wait",
+        "from", "from_profile", "from_command_config", "ending", "failback", "sync_acls", "allow_wider_access", "quick", "group",
+        "no_groups", "no_acls", "rate", "wait",
     ])]
     promote: bool,
     /// With --promote: continues although the standby's clock is more than an hour ahead of this machine's
@@ -66,7 +67,7 @@ pub struct MigrateArgs {
     /// `source-loss` confirms that the source's topics were deleted on purpose
     #[arg(long, value_name = "ID", group = "source", conflicts_with_all = [
         "from", "from_profile", "from_command_config", "ending", "promote", "failback", "no_backup", "sync_acls", "prune", "resync",
-        "save_to", "quick", "topic", "exclude_topic", "group", "no_groups", "no_acls", "no_quotas", "rate", "wait",
+        "allow_wider_access", "save_to", "quick", "topic", "exclude_topic", "group", "no_groups", "no_acls", "no_quotas", "rate", "wait",
     ])]
     accept: Vec<String>,
     /// With --follow or --finish: turns the old primary, or another standby of it, into a standby of the
@@ -76,9 +77,12 @@ pub struct MigrateArgs {
     /// With --failback: replaces diverged topics without a backup of them in DIR, so that only the source has their history until it is copied
     #[arg(long, requires = "failback", conflicts_with = "promote")]
     no_backup: bool,
-    /// Also removes the copied ACLs that the source has changed or removed
+    /// Applies the source's removals of ACLs even to clients that have moved to finished topics; all other removals are always applied
     #[arg(long, conflicts_with = "no_acls")]
     sync_acls: bool,
+    /// Makes the copy even if clients that the source denies could read it
+    #[arg(long)]
+    allow_wider_access: bool,
     /// With --follow: deletes the copies of topics that the source deleted this long ago, for example 7d
     #[arg(long, value_name = "TIME", value_parser = prune_time, conflicts_with = "promote")]
     prune: Option<Duration>,
@@ -126,6 +130,7 @@ pub async fn run(
     }
     let mut options = args.copy.options(args.wait.wait, args.quick)?;
     options.selection.syncs_acls = args.sync_acls;
+    options.selection.allows_wider_access = args.allow_wider_access;
     let (mode, outcome) = match (args.follow, args.finish) {
         (true, _) => (Mode::Follow, "another run has taken over"),
         (false, true) => (Mode::Finish, "the topics are open to clients"),

@@ -51,6 +51,9 @@ pub struct RestoreArgs {
     /// Skips damaged or missing files, reports the missing offsets, and exits with code 1
     #[arg(long)]
     skip_damaged: bool,
+    /// Restores the topics even if clients that the backup's ACLs deny could read them
+    #[arg(long)]
+    allow_wider_access: bool,
     #[command(flatten)]
     copy: CopyArgs,
 }
@@ -68,6 +71,7 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
     let place = Place::parse(&args.place)?;
     let mut options = args.copy.options(None, args.quick)?;
     options.selection.skips_damage = args.skip_damaged;
+    options.selection.allows_wider_access = args.allow_wider_access;
     let skips_schemas =
         Patterns::of_option("--exclude-topic", &args.copy.exclude_topic)?.matches(SCHEMAS_TOPIC);
     let restore = Restore {

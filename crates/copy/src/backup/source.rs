@@ -15,8 +15,8 @@ use super::manifest::{Manifest, StoredAcl, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::sink::within;
 use super::verify::read_all;
-use crate::cluster::acl_fingerprint;
 use crate::cluster::schemas::{self, Handling, StoredSchemas};
+use crate::cluster::{UNREAD_ACLS, acl_fingerprint};
 use crate::ends::Source;
 use crate::error::Error;
 use crate::model::{
@@ -24,7 +24,7 @@ use crate::model::{
 };
 use crate::options::{Mode, Restore, Selection};
 use crate::report::{Note, Observer};
-use crate::restoring::{SourceKind, Survey, new_names};
+use crate::restoring::{SourceKind, Survey, new_names, old_names};
 use crate::salvage::Salvage;
 use crate::{SCHEMAS_TOPIC, transactions};
 
@@ -262,22 +262,21 @@ fn catalog_without_topics(
     catalog.standing.users = manifest.users.clone().filter(|_| is_whole);
     if !selection.skips_acls {
         let has_acls = !catalog.acls.is_empty();
-        let implied = has_acls.then_some(Security { has_authorizer: true, settings: None });
+        let hides_acls = manifest.notes.iter().any(|note| note.subject == UNREAD_ACLS);
+        catalog.standing.hides_acls = hides_acls;
+        let implied = (has_acls || hides_acls).then_some(Security { has_authorizer: true, settings: None });
         catalog.standing.security = manifest.security.clone().or(implied);
         catalog.standing.acls =
             (has_acls && is_whole).then(|| catalog.acls.iter().map(acl_fingerprint).collect());
     }
+    catalog.standing.old_names = old_names(names, selection);
     let has_some = !catalog.acls.is_empty() || !catalog.quotas.is_empty();
     if has_some && !is_whole {
-        for (old, new) in names {
-            let acls = catalog.acls.iter().filter(|acl| ottla_admin::acls::applies_to(acl, old));
-            catalog.standing.omitted_acls.insert(new.clone(), acls.cloned().collect());
-        }
-        catalog.acls.clear();
+        catalog.standing.omitted_acls = std::mem::take(&mut catalog.acls);
         catalog.quotas.clear();
         catalog.notes.push(Note::new(
             "ACLs and quotas",
-            "they are not restored when topics are selected or renamed",
+            "they are not restored when topics are selected or renamed, except for the denials on those topics",
             "check with `ottla acl list` that the restored topics have the ACLs that they need",
         ));
     }

@@ -566,6 +566,7 @@ async fn a_restore_selects_renames_and_cuts_records_and_positions() {
     assert_eq!(headers.iter().map(|header| header.max_timestamp).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(part.positions(&catalog.topics).await.unwrap().0, [position("u", 2)]);
     assert!(catalog.acls.is_empty() && catalog.quotas.is_empty());
+    assert_eq!((&catalog.standing.omitted_acls, catalog.standing.old_name("u")), (&whole.acls, "t"));
     assert_has(&problems(&catalog.notes), "ACLs and quotas: ");
     assert_ne!(catalog.topics[0].origin, whole.topics[0].origin);
 

@@ -1,10 +1,10 @@
-//! Adds access control entries and quotas to a target. On request it removes the entries that the source had, and has removed.
+//! Adds access control entries and quotas to a target.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crc_fast::CrcAlgorithm;
+use ottla_admin::acls::ACLS_PER_REQUEST;
 pub(super) use ottla_admin::acls::list as list_acls;
-use ottla_admin::acls::{self, ACLS_PER_REQUEST};
 use ottla_client_sdk::internals::CollectMap as _;
 use ottla_client_sdk::{
     self as sdk, Acl, Admin, Client, ErrorCode, PatternType, Quota, QuotaEntity, ResourceType,
@@ -21,7 +21,12 @@ pub(super) async fn check(client: &Client, catalog: &Catalog) -> Result<Vec<Note
     Ok(Missing::on(&client.admin(), &catalog.acls, &catalog.quotas).await?.notes)
 }
 
-pub(super) async fn add_acls(client: &Client, wanted: &[Acl]) -> Result<Vec<Note>, Error> {
+/// If it `needs_denials`, it fails when the target refuses a denial for topics.
+pub(super) async fn add_acls(
+    client: &Client,
+    wanted: &[Acl],
+    needs_denials: bool,
+) -> Result<Vec<Note>, Error> {
     let admin = client.admin();
     let Missing { acls, mut notes, .. } = Missing::on(&admin, wanted, &[]).await?;
     for acls in acls.chunks(ACLS_PER_REQUEST) {
@@ -30,8 +35,17 @@ pub(super) async fn add_acls(client: &Client, wanted: &[Acl]) -> Result<Vec<Note
         }
         // The error names only the first one.
         for acl in acls {
-            let refused = refusal(admin.create_acls(std::slice::from_ref(acl)).await)?;
-            notes.extend(refused.map(|why| acl_note(acl, &why).unmirrored()));
+            let Some(why) = refusal(admin.create_acls(std::slice::from_ref(acl)).await)? else { continue };
+            if needs_denials
+                && acl.permission == sdk::Permission::Deny
+                && acl.resource_type == ResourceType::Topic
+            {
+                return Err(Error::Refused(format!(
+                    "the target refuses the ACL \"{acl}\" ({why}), so no records are copied: remove the cause, or use \
+                     --allow-wider-access"
+                )));
+            }
+            notes.push(acl_note(acl, &why).unmirrored());
         }
     }
     Ok(notes)
@@ -44,18 +58,6 @@ pub(crate) fn fingerprint(acl: &Acl) -> u64 {
         "{resource_type}\0{pattern_type}\0{resource}\0{principal}\0{host}\0{operation}\0{permission}"
     );
     crc_fast::checksum(CrcAlgorithm::Crc64Nvme, text.as_bytes())
-}
-
-/// Removes the entries with these fingerprints. Denials come last, so that nobody may do more than before for a moment.
-pub(super) async fn remove_acls(client: &Client, removed: &BTreeSet<u64>) -> Result<(), Error> {
-    let admin = client.admin();
-    let mut acls = list_acls(&admin).await.map_err(Error::Target)?.unwrap_or_default();
-    acls.retain(|acl| removed.contains(&fingerprint(acl)));
-    acls.sort_by_key(|acl| acl.permission == sdk::Permission::Deny);
-    for acls in acls.chunks(ACLS_PER_REQUEST) {
-        acls::remove(client, acls).await.map_err(Error::Target)?;
-    }
-    Ok(())
 }
 
 pub(super) async fn add_quotas(client: &Client, wanted: &[Quota]) -> Result<Vec<Note>, Error> {

@@ -13,7 +13,7 @@ use ottla_client_sdk::{
 use tokio::time::timeout;
 
 use super::review::security::settings_of;
-use super::{access, settings, upstream};
+use super::{access, durability, settings, upstream};
 use crate::decisions::Origins;
 use crate::error::Error;
 use crate::model::{Catalog, Security, Standing, Topic};
@@ -35,6 +35,8 @@ const MSK_TOPICS: [&str; 2] = ["__amazon_msk_canary", "__amazon_msk_canary_state
 const ABSENT_TOPIC: &str = "0-absent-topic-of-an-ottla-copy";
 /// Kafka has delegation tokens only with one of these.
 const TOKEN_KEYS: [&str; 2] = ["delegation.token.secret.key", "delegation.token.master.key"];
+/// The subject of the note that the ACLs could not be read. Backups store it, so it must not change.
+pub(crate) const UNREAD_ACLS: &str = "ACLs";
 /// Requests about single topics or groups that are sent at a time.
 pub(super) const REQUESTS_MAX: usize = 16;
 /// An error names at most this many topics.
@@ -90,7 +92,8 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
         let advice =
             "the user needs Describe on the cluster; or use --no-acls, and create them with `ottla acl add`";
         catalog.standing.acls = acls.as_ref().ok().map(|acls| acls.iter().map(access::fingerprint).collect());
-        catalog.acls = or_note(acls, "ACLs", advice, &mut catalog.notes)?;
+        catalog.standing.hides_acls = acls.is_err();
+        catalog.acls = or_note(acls, UNREAD_ACLS, advice, &mut catalog.notes)?;
         let groups = match selection.groups {
             Some(_) => admin.list_groups().await.map_err(Error::Source)?,
             None => Vec::new(),
@@ -163,12 +166,19 @@ pub(super) async fn describe(
     let names: Vec<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
     let described = settings::describe(client, &names).await.map_err(Error::Source)?;
     let adding = adding_replicas(client, listed).await;
+    let fewest = listed.iter().map(|topic| replication_factor(topic, &adding)).min();
+    let default = match fewest {
+        Some(..durability::SAFE_REPLICAS) => durability::source_default(client).await,
+        _ => 1,
+    };
     let topics = listed.iter().zip(described).map(|(topic, settings)| {
+        let replication_factor = replication_factor(topic, &adding);
         Ok(settings?.map(|settings| Topic {
             name: topic.name.to_string(),
             origin: origin(cluster_id, topic),
             partitions: topic.partitions_count(),
-            replication_factor: replication_factor(topic, &adding),
+            replication_factor,
+            is_below_default: replication_factor < default,
             settings,
         }))
     });

@@ -1,5 +1,5 @@
-//! Gives the topics on a target as many replicas as they have on the source, and names those that are less
-//! durable than there or than the target's default. Replicas are never removed.
+//! Gives the topics on a target at least as many replicas as they have on the source, and names those that are
+//! less durable than there or than the target's default. Replicas are never removed.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use ottla_admin::planner::Resizer;
-use ottla_client_sdk::internals::{Attempts, CollectMap as _};
+use ottla_client_sdk::internals::{self, Attempts, CollectMap as _};
 use ottla_client_sdk::{self as sdk, Broker, Client, ErrorCode, Resource, TopicPartition};
+use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::settings::{self, MIN_INSYNC, number};
@@ -25,6 +26,38 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout for reading the defaults. A broker that has just failed is still listed.
 const DEFAULTS_MAX: Duration = Duration::from_secs(10);
 const BROKERS_ASKED_MAX: usize = 3;
+/// A topic with this many replicas does not count as one that was given few on purpose.
+pub(super) const SAFE_REPLICAS: i16 = 3;
+/// The response has the replication factor from version 5 on.
+const CREATE_TOPICS_VERSIONS: (i16, i16) = (5, 7);
+
+/// The number of replicas that a source gives to new topics, up to [`SAFE_REPLICAS`]. It is 1 if that is unknown.
+pub(super) async fn source_default(client: &Client) -> i16 {
+    let asked = async {
+        let brokers = client.admin().describe_cluster().await.ok().filter(|it| it.brokers.len() > 1)?.brokers;
+        let (default, _) = defaults(client, &brokers).await?;
+        i16::try_from(default.min(brokers.len())).ok()
+    };
+    timeout(DEFAULTS_MAX, asked).await.ok().flatten().unwrap_or(1).min(SAFE_REPLICAS)
+}
+
+/// The number of replicas that the target would give to this topic by default, if it tells.
+pub(super) async fn target_default(client: &Client, name: &str) -> Result<Option<i16>, sdk::Error> {
+    let topic =
+        CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: -1, ..Default::default() };
+    let timeout_ms = i32::try_from(DEFAULTS_MAX.as_millis()).expect("a few seconds");
+    let request =
+        CreateTopicsRequest { topics: vec![topic], validate_only: true, timeout_ms, ..Default::default() };
+    let judge = |response: &CreateTopicsResponse| {
+        let code = response.topics.first().map_or(0, |it| it.error_code);
+        internals::check(code, |code| sdk::Error::Topic { topic: name.to_owned(), code, message: None })
+    };
+    match internals::ask_controller(client, &request, CREATE_TOPICS_VERSIONS, judge).await {
+        Ok(response) => Ok(response.topics.first().map(|it| it.replication_factor)),
+        Err(error) if error.is_retriable() => Err(error),
+        Err(_) => Ok(None),
+    }
+}
 
 /// The notes for a copy that has not added replicas yet. Changes nothing.
 pub(super) async fn check(client: &Client, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
@@ -266,10 +299,12 @@ async fn shortfalls(
     let brokers = usize::from(settings::count_brokers(client).await?.unsigned_abs());
     let defaults = timeout(DEFAULTS_MAX, defaults(client, &layout.brokers)).await.ok().flatten();
     let (default, default_min_insync) = defaults.unwrap_or((1, 1));
+    let default = default.min(brokers);
     let (mut found, mut inheriting) = (BTreeSet::new(), Vec::new());
     for topic in topics {
         let source = wanted(topic);
-        let target = layout.replicas(topic, is_planned).unwrap_or(source.min(brokers));
+        let of_new_topic = source.min(brokers).max(if topic.is_below_default { 1 } else { default });
+        let target = layout.replicas(topic, is_planned).unwrap_or(of_new_topic);
         let kinds = [
             (target < source, Shortfall::BelowSource { source, target }),
             (target < default, Shortfall::BelowDefault { default, target }),

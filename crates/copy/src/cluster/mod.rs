@@ -18,6 +18,7 @@ mod positions;
 pub(crate) mod promotion;
 pub(crate) mod resync;
 mod review;
+mod revocations;
 pub(crate) mod schemas;
 mod settings;
 mod sink;
@@ -30,7 +31,7 @@ pub(crate) mod upstream;
 pub(crate) mod waiting;
 
 pub(crate) use access::fingerprint as acl_fingerprint;
-pub(crate) use catalog::may_have_transactions;
+pub(crate) use catalog::{UNREAD_ACLS, may_have_transactions};
 pub(crate) use settings::require as require_settings;
 pub(crate) use sink::ClusterSink;
 pub(crate) use source::ClusterSource;

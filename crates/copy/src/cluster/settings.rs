@@ -115,7 +115,15 @@ pub(super) async fn create(client: &Client, topics: &[&Topic]) -> Result<(), Err
             let (own, _) = plan
                 .creatable(&admin, plan.pairs(|key, setting| setting.is_own && key != MIN_INSYNC))
                 .await?;
-            unless(ErrorCode::TopicAlreadyExists, admin.create_topic(&plan.new_topic(&own)).await)?;
+            let mut new_topic = plan.new_topic(&own);
+            // With the default, it also gains replicas when brokers join, as the target's own topics do.
+            if !plan.topic.is_below_default
+                && durability::target_default(client, &plan.topic.name).await?
+                    >= Some(plan.replication_factor)
+            {
+                new_topic = new_topic.replication_factor(-1);
+            }
+            unless(ErrorCode::TopicAlreadyExists, admin.create_topic(&new_topic).await)?;
         }
         Ok(Vec::new())
     });
@@ -273,25 +281,9 @@ impl<'a> Plan<'a> {
             settings: topic.settings.clone().into_iter().filter(is_wanted).collect_map(),
             notes: Vec::new(),
         };
-        plan.fit_min_insync();
         plan.translate_old_settings();
         plan.drop_foreign_settings();
         plan
-    }
-
-    /// The note names no topic, since that of `durability` does.
-    fn fit_min_insync(&mut self) {
-        let gets = self.replication_factor;
-        if let Some(least) =
-            self.settings.get_mut(MIN_INSYNC).filter(|least| number(least) > Some(gets.into()))
-        {
-            self.notes.push(Note::new(
-                format!("topics with {MIN_INSYNC}={}", least.value),
-                format!("those with replication factor {gets} get {MIN_INSYNC}={gets}, unless the target has a higher value"),
-                "raise it with `ottla topic alter TOPIC --config KEY=VALUE` when they have more replicas",
-            ));
-            least.value = gets.to_string();
-        }
     }
 
     fn translate_old_settings(&mut self) {
@@ -599,12 +591,12 @@ mod tests {
     }
 
     #[test]
-    fn replicas_are_limited_by_the_brokers() {
+    fn replicas_are_limited_by_the_brokers_but_min_insync_replicas_is_kept() {
         let topic = topic("min.insync.replicas=2");
         let fitted = [1, 2, 5].map(|brokers| Plan::new(&topic, brokers));
         let fitted = fitted
             .map(|plan| (plan.replication_factor, number(&plan.settings[MIN_INSYNC]), plan.notes.len()));
-        assert_eq!(fitted, [(1, Some(1), 1), (2, Some(2), 0), (3, Some(2), 0)]);
+        assert_eq!(fitted, [(1, Some(2), 0), (2, Some(2), 0), (3, Some(2), 0)]);
     }
 
     #[tokio::test]

@@ -20,7 +20,7 @@ use super::held::{has_other_records, held, is_outdated, refusal};
 use super::opening::{Fork, Opening};
 use super::pending::PendingOffsets;
 use super::positions::PositionWriter;
-use super::review::AclPolicy;
+use super::review::{AclPolicy, exposure};
 use super::target::{Claim, Target};
 use super::{access, catalog, fetch, settings, source};
 use crate::ends::{Held, Promoted, Sink, Source};
@@ -35,8 +35,11 @@ const CREATED_AT_ONCE: usize = 50;
 
 pub(crate) struct ClusterSink {
     target: Target,
-    is_migration: bool,
+    /// The source of a migration or a mirror.
+    source: Option<Client>,
     acl_policy: AclPolicy,
+    /// Whether it refuses topics that clients could read although the source denies them.
+    refuses_wider_access: bool,
     /// Whether the source seemed to have lost its data when its whole catalog was last refused.
     suspects_loss: Cell<bool>,
     /// The ids of all topics, as they were last listed.
@@ -61,18 +64,19 @@ struct Found<'a> {
 
 impl ClusterSink {
     /// For a restore, which may go to the cluster that the backup was made of.
-    pub(crate) fn for_restore(client: &Client, restore: &Restore) -> Self {
-        let mut sink = Self::new(client);
+    pub(crate) fn for_restore(client: &Client, restore: &Restore, selection: &Selection) -> Self {
+        let mut sink = Self::new(client, selection);
         sink.target.is_min_insync_chosen =
             restore.settings.iter().any(|(key, _)| key == settings::MIN_INSYNC);
         sink
     }
 
-    fn new(client: &Client) -> Self {
+    fn new(client: &Client, selection: &Selection) -> Self {
         Self {
             target: Target::new(client),
-            is_migration: false,
-            acl_policy: AclPolicy::Add,
+            source: None,
+            acl_policy: AclPolicy::of(selection),
+            refuses_wider_access: !selection.allows_wider_access,
             suspects_loss: Cell::new(false),
             ids: RefCell::default(),
             rounds_ms: RefCell::default(),
@@ -85,8 +89,12 @@ impl ClusterSink {
     }
 
     /// For a source that is a cluster, and must be another one.
-    pub(crate) fn for_migration(client: &Client, selection: &Selection) -> Self {
-        Self { is_migration: true, acl_policy: AclPolicy::of(selection), ..Self::new(client) }
+    pub(crate) fn for_migration(source: &Client, client: &Client, selection: &Selection) -> Self {
+        Self { source: Some(source.clone()), ..Self::new(client, selection) }
+    }
+
+    fn is_migration(&self) -> bool {
+        self.source.is_some()
     }
 
     /// Makes the source's groups wait for their offsets in the topics that this run claims.
@@ -124,7 +132,7 @@ impl ClusterSink {
         let there: Vec<_> = there.collect();
         // Cluster ids would not tell: people copy them from examples.
         let is_itself = |(topic, it): &(&Topic, KnownTopic<'_>)| source::known(topic).id == it.id;
-        if self.is_migration && there.iter().filter(|(_, it)| !it.id.is_zero()).any(is_itself) {
+        if self.is_migration() && there.iter().filter(|(_, it)| !it.id.is_zero()).any(is_itself) {
             return Err(Error::one_cluster());
         }
         let wanted = |it: &KnownTopic<'_>| WantedCopy { topic_id: it.id, ..WantedCopy::default() };
@@ -152,7 +160,7 @@ impl ClusterSink {
     async fn examine(&self, catalog: &Catalog, found: &[Found<'_>]) -> Result<Vec<Held>, Error> {
         let there: Vec<_> = found.iter().map(|found| found.there).collect();
         let bounds = self.target.brokers.bounds(&there).await?;
-        judge(catalog, found, bounds, self.is_migration)
+        judge(catalog, found, bounds, self.is_migration())
     }
 
     /// Claims the topics that are neither open nor this run's. Returns those that clients could write to until now.
@@ -208,7 +216,7 @@ impl ClusterSink {
         let opened: Vec<_> = opened.into_iter().map(|(topic, _)| topic).collect();
         bounds.extend(opened.iter().map(|topic| topic.name).zip(self.target.brokers.bounds(&opened).await?));
         let bounds = found.iter().map(|found| bounds.remove(found.there.name).unwrap_or_default());
-        judge(catalog, found, bounds.collect(), self.is_migration)
+        judge(catalog, found, bounds.collect(), self.is_migration())
     }
 
     async fn release(&self, names: &[&str]) -> Result<(), Error> {
@@ -266,10 +274,14 @@ impl Sink for ClusterSink {
         notes.extend(self.pending.check(&self.target, &copies).await?);
         notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?.map(Note::unmirrored));
         notes.extend(access::check(self.client(), catalog).await?);
-        notes.extend(self.review(catalog, self.acl_policy).await?.notes);
+        let review = self.review(catalog, self.acl_policy).await?;
+        if self.refuses_wider_access {
+            exposure::refuse(&review.exposed)?;
+        }
+        notes.extend(review.notes.into_iter().chain(review.exposed));
         let doubtful = found.iter().filter(|found| found.copy.closed && found.copy.may_lack_tombstones);
         notes.extend(doubtful.map(|found| tombstones::missed(&found.topic.name)));
-        if self.acl_policy == AclPolicy::AddAndRemove {
+        if self.acl_policy == AclPolicy::Sync {
             self.target.require_standby_level("--sync-acls").await?;
         }
         Ok((held, notes))

@@ -1,5 +1,5 @@
 //! What a standby keeps of its source besides topics, in shared notes that are named after the source's cluster id: the quotas that a
-//! promotion applies, the users that `ottla doctor` looks for, which of its ACLs are the source's, and the
+//! promotion applies, the users that `ottla doctor` looks for, which of its ACLs and users are the source's, and the
 //! operator's decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +22,8 @@ const QUOTAS: &str = "quotas";
 const BASELINE_QUOTAS: &str = "baseline-quotas";
 /// A JSON array of names.
 const USERS: &str = "users";
+/// In the same format: the users that were seen on both clusters, and that still exist here.
+const SHARED_USERS: &str = "shared-users";
 /// A JSON array of topic names with their replication factors, for the copies that have fewer replicas.
 const REPLICAS: &str = "replicas";
 /// Fingerprints of eight bytes, big-endian.
@@ -112,11 +114,35 @@ pub(super) async fn keep_acls(
     write(target, source, ACLS, encode(acls)).await
 }
 
+/// The users that the source had when it was last seen, and the [`shared_users`].
+pub(super) async fn users(target: &Target, source: &str) -> Result<BTreeSet<String>, Error> {
+    Ok(read_all(target, source, [USERS, SHARED_USERS])
+        .await?
+        .iter()
+        .flat_map(|note| parse_names(note))
+        .collect())
+}
+
+pub(super) async fn shared_users(target: &Target, source: &str) -> Result<BTreeSet<String>, Error> {
+    Ok(parse_names(&read(target, source, SHARED_USERS).await?))
+}
+
+pub(super) async fn keep_shared_users(
+    target: &Target,
+    source: &str,
+    users: &BTreeSet<String>,
+) -> Result<Option<Note>, Error> {
+    write(target, source, SHARED_USERS, json(&Vec::from_iter(users))).await
+}
+
+/// A missing or unreadable list has no names.
+fn parse_names(note: &[u8]) -> BTreeSet<String> {
+    serde_json::from_slice(note).unwrap_or_default()
+}
+
 pub(super) async fn decisions(target: &Target, source: &str) -> Result<Decisions, Error> {
     let [accepted, lost, confirmed] = read_all(target, source, [ACCEPTED, LOST, CONFIRMED]).await?;
-    // A missing or unreadable list accepts nothing.
-    let accepted = serde_json::from_slice(&accepted).unwrap_or_default();
-    Ok(Decisions { accepted, lost: decode(&lost), confirmed: decode(&confirmed) })
+    Ok(Decisions { accepted: parse_names(&accepted), lost: decode(&lost), confirmed: decode(&confirmed) })
 }
 
 /// Stores what the operator has accepted and confirmed.

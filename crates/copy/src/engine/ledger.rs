@@ -196,10 +196,13 @@ impl Ledger {
     /// Clients use the sink now, and the source may be an old primary that has returned. Takes ACLs and quotas out of the
     /// catalog, and for a mirror all topics that are not closed there.
     fn spare_promoted(&self, catalog: &mut Catalog, promoted: &Promoted) -> Note {
-        (catalog.acls, catalog.quotas, catalog.standing) = (Vec::new(), Vec::new(), Standing::default());
+        let Standing { security, hides_acls, .. } = std::mem::take(&mut catalog.standing);
+        let omitted_acls = std::mem::take(&mut catalog.acls);
+        catalog.quotas.clear();
         if self.mode != Mode::Follow {
+            catalog.standing = Standing { security, hides_acls, omitted_acls, ..Standing::default() };
             let problem = format!(
-                "they are not copied, since topics of this source were promoted, such as {}",
+                "they are not copied, except for denials, since topics of this source were promoted, such as {}",
                 promoted.topic
             );
             return Note::new(
@@ -451,7 +454,7 @@ pub(super) fn note_of_promotion(topic: &str) -> Note {
     Note::new(
         "the target",
         format!(
-            "topics of this source were promoted there, such as {topic}: only those that are still read-only are mirrored, and no new topic, ACL or quota"
+            "topics of this source were promoted there, such as {topic}: only those that are still read-only are mirrored, with the ACLs that apply only to them, and no new topic or quota"
         ),
         "to make the source a standby, run `ottla migrate --failback` in the other direction; after a drill, delete the promoted topics on the target, and start the mirror again",
     )

@@ -27,7 +27,7 @@ use crate::model::{
 };
 use crate::options::{Restore, Selection};
 use crate::report::{Note, Observer};
-use crate::restoring::{SourceKind, Survey, new_names};
+use crate::restoring::{SourceKind, Survey, new_names, old_names};
 use crate::salvage::Salvage;
 
 const RUN_BYTES_MAX: usize = 4 << 20;
@@ -127,6 +127,7 @@ impl<S: Store> TieredSource<S> {
         catalog.notes.extend(stored.iter().flat_map(|stored| stored.notes(&names[&stored.topic.name])));
         let (cuts, salvages) = survey.finish(topics(), &names, OWNER, &mut catalog)?;
         catalog.notes.extend(default_retention_note(&catalog.topics));
+        catalog.standing.old_names = old_names(&names, selection);
         Ok(Self {
             shelf,
             catalog,
@@ -284,6 +285,7 @@ impl Stored {
             origin: format!("{}.{}", path.topic_id, path.generation),
             partitions,
             replication_factor: description.replication_factor,
+            is_below_default: false,
             settings: description.settings.iter().map(own).collect(),
         };
         Ok(Self { path: path.clone(), topic, logs })

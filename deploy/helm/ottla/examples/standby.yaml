@@ -6,4 +6,3 @@ mirror:
   from: primary.example.com:9094
   secretName: ottla-source
   excludeTopics: ["scratch-.*"]
-  syncAcls: true

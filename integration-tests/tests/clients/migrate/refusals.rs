@@ -138,8 +138,9 @@ fn rights_come_from_a_source_that_may_only_be_read_and_need_an_authorizer() {
     ottla(&source, "acl add ANONYMOUS --allow describe,describe-configs --cluster");
 
     let unprotected = broker(&[]);
-    migrate(&source, &unprotected, "--dry-run").assert_note("authorizer");
-    migrate(&source, &unprotected, "").assert_note("authorizer");
+    assert_fails(&try_migrate(&source, &unprotected, ""), 5, "no authorizer");
+    migrate(&source, &unprotected, "--dry-run --allow-wider-access").assert_note("authorizer");
+    migrate(&source, &unprotected, "--allow-wider-access").assert_note("authorizer");
     assert_same(&source, &unprotected, "t");
 
     let protected = broker(&[AUTHORIZER, SUPER_USER]);

@@ -2,6 +2,7 @@
 
 mod safety;
 
+mod access;
 mod differences;
 mod mirror;
 
@@ -124,7 +125,7 @@ fn a_promotion_brings_offsets_and_quotas_and_shuts_out_the_mirror() {
     ottla(&primary, "quota set alice --produce 10MiB");
     ottla(&primary, "acl add alice --allow read --topic t");
     ottla(&standby, "acl add own --allow read --topic t");
-    let mut mirror = Mirror::start(&primary, &standby, &["--sync-acls"]);
+    let mut mirror = Mirror::start(&primary, &standby, &["--allow-wider-access"]);
     for offset in [2, 1] {
         ottla(&primary, &format!("group reset workers --share --topic t --to {offset}"));
         await_column(&standby, "group describe workers", "committed", &json!([offset]));
@@ -164,7 +165,7 @@ fn a_promotion_brings_offsets_and_quotas_and_shuts_out_the_mirror() {
 
     // The old registry gives an id that the new one never hears of.
     register(&primary, "int");
-    fail_back(&standby, &primary, work.path(), "");
+    fail_back(&standby, &primary, work.path(), " --allow-wider-access");
     assert_eq!((register(&primary, "double"), register(&primary, "int")), (json!(100_002), json!(100_003)));
 }
 
@@ -372,7 +373,7 @@ fn a_failback_aborts_no_transaction_whose_id_is_hidden_from_it() {
         transaction.send(Record::to("t").value("late")).await.expect("queued").await.expect("written");
         ottla(&old, "acl add other --allow describe --transactional-id hidden");
         let line = format!(
-            "migrate --from {} --failback {} --finish --yes --wait 0s",
+            "migrate --from {} --failback {} --finish --yes --wait 0s --allow-wider-access",
             new.bootstrap(),
             saved.path().display()
         );
@@ -380,7 +381,7 @@ fn a_failback_aborts_no_transaction_whose_id_is_hidden_from_it() {
         ottla(&old, "acl remove other --transactional-id hidden --yes");
         transaction.commit().await.expect("committed");
     });
-    assert_eq!(saved_values(&fail_back(&new, &old, saved.path(), "")), json!(["late"]));
+    assert_eq!(saved_values(&fail_back(&new, &old, saved.path(), " --allow-wider-access")), json!(["late"]));
 }
 
 #[test]

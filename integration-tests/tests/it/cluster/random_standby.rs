@@ -108,11 +108,7 @@ impl World {
 
     fn start_mirror(&mut self, options: &[&str]) {
         self.mirror = None;
-        self.mirror = Some(Mirror::start(
-            &self.sides[PRIMARY],
-            &self.sides[STANDBY],
-            &[options, &["--sync-acls"]].concat(),
-        ));
+        self.mirror = Some(Mirror::start(&self.sides[PRIMARY], &self.sides[STANDBY], options));
     }
 
     fn topics(&self, side: usize) -> BTreeMap<String, Topic> {

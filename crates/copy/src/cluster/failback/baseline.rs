@@ -1,4 +1,4 @@
-//! Records the ACLs and quotas from before a failover, so that the new primary's deletions can be recognized.
+//! Records the ACLs, users and quotas from before a failover, so that the new primary's deletions can be recognized.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +22,10 @@ pub(super) async fn read(
     let mut baseline = Baseline::default();
     if !selection.skips_acls {
         baseline.acls = standing::acls(new, old_id).await.map_err(Error::of_source)?;
+        // A user that was never created on the new primary was not deleted there.
+        for former in former_ids.iter().map(String::as_str).chain([old_id]) {
+            baseline.users.extend(standing::shared_users(new, former).await.map_err(Error::of_source)?);
+        }
     }
     if !selection.skips_quotas {
         baseline.quotas = standing::quotas(new, old_id).await.map_err(Error::of_source)?;
@@ -46,6 +50,8 @@ pub(super) async fn store(
 ) -> Result<Vec<Note>, Error> {
     baseline.acls.extend(standing::acls(old, new_id).await?);
     let mut notes = Vec::from_iter(standing::keep_acls(old, new_id, &baseline.acls).await?);
+    baseline.users.extend(standing::shared_users(old, new_id).await?);
+    notes.extend(standing::keep_shared_users(old, new_id, &baseline.users).await?);
     if !selection.skips_quotas {
         notes.extend(standing::keep_baseline_quotas(old, new_id, &baseline.quotas).await?);
         for former in former_ids.iter().filter(|id| *id != new_id) {

@@ -33,7 +33,7 @@ pub use self::saving::{Archive, SavedRecord};
 use super::brokers::{Brokers, KnownTopic, Side};
 use super::copies::Action;
 use super::opening::{Fork, Opening};
-use super::review::{AclPolicy, review};
+use super::review::{AclPolicy, exposure, review};
 use super::target::{DIFFERENCES_LEVEL, SETTLING_MAX, Target};
 use super::{catalog, durability, settings, standing};
 use crate::engine::tombstones::deletions_remain_since_ms;
@@ -121,7 +121,15 @@ pub fn fail_back<'a>(
             let is_claimed = |name: &str| pairs.iter().any(|pair| pair.is_sibling && pair.old.name == name);
             super::waiting::check_claim(old, is_claimed).await?;
         }
-        let baseline = baseline::read(&Target::new(new), &target, &old_id, &former_ids, selection).await?;
+        let mut baseline =
+            baseline::read(&Target::new(new), &target, &old_id, &former_ids, selection).await?;
+        baseline.topics = pairs.iter().map(|pair| pair.old.name.clone()).collect();
+        let mut catalog = catalog::read(new, selection, true).await?;
+        catalog.topics.retain(|topic| !failback.left_out.contains(&topic.name));
+        let review = review(&target, &catalog, AclPolicy::of(selection), &baseline).await?;
+        if !selection.allows_wider_access {
+            exposure::refuse(&review.exposed)?;
+        }
         let bounds = if safekeeping.is_some() {
             close(&target, &mut pairs, grace, &mut failback.notes).await?
         } else {
@@ -132,8 +140,7 @@ pub fn fail_back<'a>(
         failback.notes.extend(steps.iter().filter_map(Step::note_of_early_fork));
         let Some(mut safekeeping) = safekeeping else {
             // Otherwise the migration that follows reports these.
-            let catalog = catalog::read(new, selection, true).await?;
-            failback.notes.extend(review(&target, &catalog, AclPolicy::of(selection), baseline).await?.notes);
+            failback.notes.extend(review.notes.into_iter().chain(review.exposed));
             failback.notes.extend(catalog.notes.into_iter().filter(|note| note.kind.is_some()));
             failback.notes.extend(check_durability(&source, old, &pairs).await?);
             return Ok(failback);

@@ -14,7 +14,7 @@ use crate::report::Note;
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const GROUPS_CLAIM: &str = "ottla.oauthbearer.groups.claim.name";
 const SUPER_USERS: &str = "super.users";
-const ANONYMOUS: &str = "User:ANONYMOUS";
+pub(super) const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// Combines the settings of all brokers. Listener prefixes are ignored, since clusters name listeners freely.
 pub(in crate::cluster) fn settings_of(brokers: &[(Resource, Vec<ConfigEntry>)]) -> AccessSettings {
@@ -29,9 +29,11 @@ pub(in crate::cluster) fn settings_of(brokers: &[(Resource, Vec<ConfigEntry>)]) 
                 .collect()
         };
         all.allows_everyone |= values(ALLOW_EVERYONE).iter().any(|it| it.eq_ignore_ascii_case("true"));
-        all.groups_claims.insert(Vec::from_iter(values(GROUPS_CLAIM)).join(","));
+        if entries.iter().any(|entry| entry.key.ends_with(GROUPS_CLAIM)) {
+            all.groups_claims.insert(Vec::from_iter(values(GROUPS_CLAIM)).join(","));
+        }
         let users = values(SUPER_USERS).into_iter().flat_map(|list| list.split(';'));
-        all.super_users.extend(users.map(|user| user.trim().to_owned()));
+        all.super_users.extend(users.map(str::trim).filter(|user| !user.is_empty()).map(str::to_owned));
     }
     all
 }
@@ -100,13 +102,15 @@ pub(super) fn compare(
         notes.extend(own_denials.iter().map(|acl| note(acl, problem, advice)));
     }
 
-    notes.extend(elevated_users(security, target, &copied, &administrators));
+    let is_current = |acl: &&Acl| source.acls.as_ref().is_none_or(|all| all.contains(&fingerprint(acl)));
+    let current = Vec::from_iter(copied.iter().copied().filter(is_current));
+    notes.extend(elevated_users(security, target, &current, &administrators));
 
     let permitted: BTreeSet<&str> = copied.iter().chain(&own).map(|acl| acl.principal.as_str()).collect();
     let is_open = target.acls.is_none()
         || target.settings.as_ref().is_some_and(|it| it.allows_everyone)
         || permitted.contains("User:*");
-    for name in target.users.iter().flatten() {
+    for name in target.users.iter().flatten().filter(|name| !review.deleted_users.contains(*name)) {
         let principal = format!("User:{name}");
         let is_super_user = |it: &AccessSettings| it.super_users.contains(&principal);
         let has_unexpected_access = if target.settings.as_ref().is_some_and(is_super_user) {
@@ -152,7 +156,15 @@ fn overlap(a: &Acl, b: &Acl) -> bool {
     a.resource_type == b.resource_type && (matches_name(a, &b.resource) || matches_name(b, &a.resource))
 }
 
-fn is_administrative(acl: &Acl) -> bool {
+/// The named principals that these ACLs allow to change permissions, or to act as nodes.
+pub(super) fn administrators<'a>(acls: impl Iterator<Item = &'a Acl>) -> impl Iterator<Item = &'a str> {
+    acls.filter(|acl| {
+        acl.permission == Permission::Allow && is_administrative(acl) && !acl.principal.ends_with(":*")
+    })
+    .map(|acl| acl.principal.as_str())
+}
+
+pub(super) fn is_administrative(acl: &Acl) -> bool {
     acl.resource_type == ResourceType::Cluster
         && matches!(acl.operation, Operation::All | Operation::Alter | Operation::ClusterAction)
 }
@@ -196,7 +208,10 @@ fn compare_settings(source: &Security, target: &TargetState, acls: &[&Acl]) -> V
         let [theirs, ours] = [theirs, ours].map(|it| {
             let names =
                 it.groups_claims.iter().map(|name| if name.is_empty() { "unset" } else { name.as_str() });
-            names.collect::<Vec<_>>().join(" or ")
+            match names.collect::<Vec<_>>() {
+                names if names.is_empty() => "unknown".to_owned(),
+                names => names.join(" or "),
+            }
         });
         differs(
             GROUPS_CLAIM,

@@ -1,20 +1,46 @@
-//! Applies a review to the target: copies ACLs, and stores the source's quotas and users.
+//! Applies a review to the target: changes ACLs, deletes users, and stores the source's quotas and users.
 
 use std::collections::BTreeSet;
 
 use ottla_client_sdk::Client;
 
 use super::ClusterSink;
-use crate::cluster::review::{AclPolicy, Baseline, Review, review};
-use crate::cluster::{access, catalog, held, settings, standing};
+use crate::cluster::review::{AclPolicy, Baseline, Review, exposure, review};
+use crate::cluster::{access, catalog, held, revocations, settings, standing};
 use crate::decisions::KEEP_COPY;
 use crate::error::Error;
-use crate::model::Catalog;
+use crate::model::{Catalog, Topic};
+use crate::options::Selection;
 use crate::report::Note;
 
 impl ClusterSink {
     pub(super) async fn review(&self, catalog: &Catalog, policy: AclPolicy) -> Result<Review, Error> {
-        review(&self.target, catalog, policy, Baseline::default()).await
+        review(&self.target, catalog, policy, &Baseline::default()).await
+    }
+
+    /// Fails if clients that the source denies could read a new standby. A mirror that has copies already
+    /// reports that as a problem instead, so that a restart does not leave the standby without records.
+    pub(super) async fn refuse_exposed_standby(
+        &self,
+        source: &Client,
+        selection: &Selection,
+    ) -> Result<(), Error> {
+        if selection.allows_wider_access || selection.skips_acls {
+            return Ok(());
+        }
+        let id = source.admin().describe_cluster().await.map_err(Error::Source)?.id.unwrap_or_default();
+        let selected = self.target.describe(|name| selection.has_topic(name)).await?;
+        if selected.iter().filter_map(|it| it.copied_from(&id)).any(|it| !it.is_restored())
+            || matches!(access::list_acls(&source.admin()).await, Ok(None))
+        {
+            return Ok(());
+        }
+        let mut catalog = catalog::read(source, selection, true).await?;
+        if catalog.topics.is_empty() {
+            // It stands for the topics that will be created. Only wildcard ACLs apply to it.
+            catalog.topics.push(Topic { name: "*".to_owned(), ..Topic::default() });
+        }
+        exposure::refuse(&self.review(&catalog, self.acl_policy).await?.exposed)
     }
 
     /// A refusal must not advise deleting a copy that may have the only remaining records.
@@ -54,22 +80,41 @@ impl ClusterSink {
     pub(super) async fn store_access(&self, catalog: &Catalog, review: &Review) -> Result<Vec<Note>, Error> {
         let schemas = settings::check_schemas(self.client(), &catalog.topics).await?;
         let mut notes = Vec::from_iter(schemas.map(Note::unmirrored));
-        let is_standby = self.is_migration && self.target.has_standby_level().await?;
-        let (source, mut listed) = (&catalog.cluster_id, BTreeSet::new());
+        notes.extend(self.apply_review(catalog, review).await?);
+        if self.is_migration() && self.target.has_standby_level().await? && !review.suspects_loss {
+            notes.extend(standing::keep(&self.target, catalog).await?);
+        }
+        Ok(notes)
+    }
+
+    /// Adds and removes ACLs, and deletes users.
+    pub(super) async fn apply_review(&self, catalog: &Catalog, review: &Review) -> Result<Vec<Note>, Error> {
+        let (target, id, mut notes) = (&self.target, &catalog.cluster_id, Vec::new());
+        let is_standby = self.is_migration() && target.has_standby_level().await?;
+        let mut listed = BTreeSet::new();
         if is_standby && catalog.standing.acls.is_some() {
             // The list is stored first, so that an interruption leaves no copied ACL unlisted.
-            listed = standing::acls(&self.target, source).await?;
-            listed.extend(review.wanted.iter().map(access::fingerprint));
-            notes.extend(standing::keep_acls(&self.target, source, &listed).await?);
+            listed = standing::acls(target, id).await?;
+            listed.extend(
+                review.wanted.iter().map(access::fingerprint).filter(|it| !review.own_acls.contains(it)),
+            );
+            notes.extend(standing::keep_acls(target, id, &listed).await?);
         }
         self.check_claims().await?;
-        notes.extend(access::add_acls(self.client(), &review.wanted).await?);
+        notes.extend(access::add_acls(self.client(), &review.wanted, self.refuses_wider_access).await?);
+        let Some(source) = self.source.as_ref().filter(|_| is_standby) else { return Ok(notes) };
         if !review.removed.is_empty() {
-            access::remove_acls(self.client(), &review.removed).await?;
-            notes.extend(standing::keep_acls(&self.target, source, &(&listed - &review.removed)).await?);
+            let removed =
+                revocations::remove_acls(source, self.client(), &review.removed, &mut notes).await?;
+            notes.extend(standing::keep_acls(target, id, &(&listed - &removed)).await?);
         }
-        if is_standby && !review.suspects_loss {
-            notes.extend(standing::keep(&self.target, catalog).await?);
+        if let Some(shared) = &review.shared_users {
+            let mut deleted = BTreeSet::new();
+            if !review.deleted_users.is_empty() {
+                deleted = revocations::delete_users(source, self.client(), &review.deleted_users, &mut notes)
+                    .await?;
+            }
+            notes.extend(standing::keep_shared_users(target, id, &(shared - &deleted)).await?);
         }
         Ok(notes)
     }

@@ -29,18 +29,25 @@ use crate::report::Note;
 impl ClusterSink {
     /// Fails if the cluster takes no copies, or not from this user or with these options.
     pub(crate) async fn for_mirror(
+        source: &Client,
         client: &Client,
         selection: &Selection,
         following: Following,
     ) -> Result<Self, Error> {
-        let mut sink = Self::for_migration(client, selection);
+        let mut sink = Self::for_migration(source, client, selection).continuing();
         sink.inspect(&Catalog::default()).await?;
         if following.prune_after.is_some() {
             sink.target.require_level(STATUS_LEVEL, "--prune").await?;
         }
+        sink.refuse_exposed_standby(source, selection).await?;
         sink.target.holder = sink.target.holder.abs();
         sink.target.brokers.give_up_soon();
         Ok(sink)
+    }
+
+    /// Once a mirror has started, wider access is a problem that it reports.
+    pub(crate) fn continuing(self) -> Self {
+        Self { refuses_wider_access: false, ..self }
     }
 
     fn log<'a>(&self, partition: Partition<'a>) -> Log<'a> {
@@ -230,6 +237,10 @@ impl Standby for ClusterSink {
             self.review(catalog, if is_promoted { AclPolicy::Keep } else { self.acl_policy }).await?;
         if is_promoted {
             notes.extend(self.compare_stored_quotas(catalog).await?);
+            // Without a review, nothing restricts the changes to the remaining copies.
+            if !review.suspects_loss {
+                notes.extend(self.apply_review(catalog, &review).await?);
+            }
         } else {
             notes.extend(self.store_access(catalog, &review).await?);
         }

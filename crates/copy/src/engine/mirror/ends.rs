@@ -125,8 +125,8 @@ pub(crate) trait Standby: Sink + Watched {
     /// Stores [`Decisions::lost`].
     async fn keep_loss(&self, source: &str, lost: &BTreeSet<u64>) -> Result<(), Error>;
 
-    /// Copies the ACLs and remembers quotas and users, or only compares them after a promotion. Returns the
-    /// remaining differences, or `None` if the source may have lost its data.
+    /// Follows the source's ACLs and deleted users, and remembers its quotas. After a promotion, it changes only
+    /// the ACLs of the remaining copies. Returns the differences, or `None` if the source may have lost its data.
     async fn copy_access(&self, catalog: &Catalog, is_promoted: bool) -> Result<Option<Vec<Note>>, Error>;
 
     /// The offsets that the selected groups have here.

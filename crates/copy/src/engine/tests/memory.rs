@@ -76,6 +76,7 @@ impl Source for MemorySource<'_> {
                 origin: name.clone(),
                 partitions: logs.len() as i32,
                 replication_factor: 1,
+                is_below_default: false,
                 settings: settings.clone().into(),
             })
             .collect();

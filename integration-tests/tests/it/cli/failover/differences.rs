@@ -6,7 +6,7 @@ use super::*;
 
 /// Waits until the problems that concern no single topic have subjects with these words, and returns them.
 #[track_caller]
-fn await_differences(standby: &Broker, expected: &[&str]) -> Vec<Value> {
+pub(super) fn await_differences(standby: &Broker, expected: &[&str]) -> Vec<Value> {
     wait_until(TIMEOUT, &format!("the differences {expected:?}"), || {
         let mut found = standby_health(standby)["problems"].as_array()?.clone();
         found.retain(|it| it["id"].is_string());
@@ -20,7 +20,7 @@ fn is_alerting(standby: &Broker) -> bool {
 }
 
 /// The mirror copies and compares the ACLs before it copies a new topic.
-fn mirror_new_topic(primary: &Broker, standby: &Broker, name: &str) {
+pub(super) fn mirror_new_topic(primary: &Broker, standby: &Broker, name: &str) {
     produce(primary, name, "0\n");
     await_column(standby, &format!("consume {name}"), "value", &json!(["0"]));
 }
@@ -71,7 +71,7 @@ fn nothing_is_deleted_until_a_loss_is_confirmed() {
     let (primary, standby) = (broker(), broker());
     ottla(&primary, "acl add bob --allow read --topic t");
     ottla(&primary, "quota set bob --produce 10MiB");
-    let options = ["--sync-acls", "--prune", "1s"];
+    let options = ["--prune", "1s"];
     let _mirror = Mirror::start(&primary, &standby, &options);
     mirror_new_topic(&primary, &standby, "t");
     ottla(&primary, "topic delete t --yes");
@@ -114,10 +114,9 @@ fn a_failback_names_deleted_acls_and_quotas_and_keeps_needed_denials() {
     let line = format!("migrate --from {} --failback {} --finish", new.bootstrap(), saved.path().display());
     for option in ["--dry-run", "--yes"] {
         let notes = json!(of_kind(&ottla(&old, &format!("{line} {option}")), "note")).to_string();
-        assert!(notes.contains("User:bob") && notes.contains("--sync-acls"), "{notes}");
+        assert!(notes.contains("User:bob") && notes.contains("so it is removed"), "{notes}");
         assert!(notes.contains("quota of user carl"), "{notes}");
     }
-    ottla(&old, &format!("{line} --yes --sync-acls"));
     assert_eq!(principals(&old), json!(["User:intern"]));
 }
 
@@ -159,7 +158,7 @@ fn a_second_standby_keeps_unrevoked_denials_and_drops_deleted_quotas() {
     ottla(&near, "acl remove early --topic t --yes");
 
     let line = format!("migrate --from {} --failback {} --yes", near.bootstrap(), saved.path().display());
-    let notes = json!(ottla(&far, &format!("{line} --finish --sync-acls"))).to_string();
+    let notes = json!(ottla(&far, &format!("{line} --finish"))).to_string();
     assert!(notes.contains("User:late") && notes.contains("repeat this failback"), "{notes}");
     ottla(&far, "migrate --promote --yes");
     assert_eq!((principals(&far), ottla(&far, "quota list").len()), (json!(["User:late"]), 0));

@@ -61,6 +61,13 @@ fn a_restore_adds_replicas_and_names_topics_with_too_few() {
         assert!(notes.contains("settings are not copied: min.insync.replicas=2"), "{notes}");
     }
 
+    let of_single = work.path().join("single");
+    let of_single = of_single.to_str().expect("a path");
+    said(&single, &["backup", of_single]);
+    ottla(&format!("restore {of_single} --topic thin --rename thin=grown"));
+    await_topics(6);
+    assert_eq!(ottla("topic describe grown")[0]["replicas"].as_array().map(Vec::len), Some(3));
+
     let _mirror = Mirror::start(&cluster, &single, &["--topic", "chosen"]);
     wait_until(TIMEOUT, "a note in the plan of the promotion", || {
         let notes = text(&run(&single, &["migrate", "--promote", "--dry-run"]).stderr);
