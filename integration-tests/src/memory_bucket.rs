@@ -88,7 +88,7 @@ impl MemoryBucket {
         let error = |status, code| (status, format!("<Error><Code>{code}</Code></Error>").into_bytes());
         let mut objects = self.objects();
         let prefix = key.split(['?', '&']).find_map(|part| part.strip_prefix("prefix="));
-        let (status, body) = match (refusal, request[0], prefix) {
+        let (mut status, mut body) = match (refusal, request[0], prefix) {
             (Some((status, code)), ..) => error(status, code),
             (None, "PUT", _) if header("if-none-match").is_some() && objects.contains_key(key) => {
                 error(412, "PreconditionFailed")
@@ -102,10 +102,19 @@ impl MemoryBucket {
                 objects.get(key).map_or(error(404, "NoSuchKey"), |object| (200, object.clone()))
             }
         };
+        let mut content_range = String::new();
+        if let Some((first, last)) =
+            header("range: bytes=").filter(|_| status == 200).and_then(|it| it.split_once('-'))
+        {
+            let (first, last) =
+                (first.parse::<usize>().ok()?, last.parse::<usize>().ok()?.min(body.len() - 1));
+            content_range = format!("content-range: bytes {first}-{last}/{}\r\n", body.len());
+            (status, body) = (206, body.get(first..=last)?.to_vec());
+        }
         let length = body.len();
         write!(
             stream,
-            "HTTP/1.1 {status} X\r\nconnection: close\r\netag: 1\r\ncontent-length: {length}\r\n\r\n"
+            "HTTP/1.1 {status} X\r\nconnection: close\r\netag: 1\r\n{content_range}content-length: {length}\r\n\r\n"
         )
         .ok()?;
         stream.write_all(&body).ok()

@@ -26,6 +26,8 @@ const DISK_CHECKS_LEVEL: i64 = 11;
 /// The `ottla.version` that has brought groups that wait for a restore, and more kinds of a standby's problems. Its release also has
 /// Iceberg tables, and the security settings in backups.
 const PENDING_GROUPS_LEVEL: i64 = 12;
+/// The `ottla.version` of the release that has brought upsert tables and inferred columns.
+const UPSERT_LEVEL: i64 = 13;
 /// Records of 1,000 bytes that make a segment large enough for a resume point.
 const LONG_RECORDS: usize = 300;
 const ORDER_SCHEMA: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
@@ -34,6 +36,7 @@ const PROBLEM_DETAIL: &str = "reported before the upgrade";
 const WAITING_GROUP: &str = "waiting";
 /// The action of AlterCopies that closes a topic for a copy.
 const CLAIM: i8 = 1;
+const CHANGE_STOCK: &str = "produce stock --key-separator = --tombstones";
 const TIERED_RECORDS: &str = "cold 0\ncold 1\n";
 
 /// A broker with its data and bucket in `place`. Nothing expires, since the fixtures are opened for years.
@@ -134,6 +137,14 @@ pub fn write(level: i64, place: &Path) -> Broker {
         write_unfinished_restore(&mut connection);
         let lake = MemoryBucket::start(|_| None);
         table(&lake, &broker, "sync orders typed --once --no-maintenance");
+        if level >= UPSERT_LEVEL {
+            run("topic create stock --config retention.ms=-1", "");
+            let changes = "apple={\"count\":3}\npear={\"count\":1}\nplum={\"count\":2}\n";
+            for changes in [changes, "apple={\"count\":5}\npear=\n"] {
+                run(CHANGE_STOCK, changes);
+                table(&lake, &broker, "sync stock --upsert --infer-schema --once --no-maintenance");
+            }
+        }
         lake.save(&place.join("lake"));
     }
     // Small writes to many partitions go through the journal, which a kill leaves behind.
@@ -242,7 +253,7 @@ pub fn check(level: i64, place: &Path) {
     said_with(&broker, &words("produce orders --transaction --transactional-id billing"), b"new\n");
     if level >= PENDING_GROUPS_LEVEL {
         said_with(&broker, &words("produce typed --schema typed-value"), br#"{"id":8}"#);
-        check_tables(&broker, place);
+        check_tables(&broker, level, place);
     }
 
     // This version continues the release's backup.
@@ -253,7 +264,7 @@ pub fn check(level: i64, place: &Path) {
 }
 
 /// Continues the release's tables. Each of their topics has got one record since.
-fn check_tables(broker: &Broker, place: &Path) {
+fn check_tables(broker: &Broker, level: i64, place: &Path) {
     let lake = MemoryBucket::start(|_| None);
     lake.load(&place.join("lake"));
     for (topic, rows) in [("orders", 2), ("typed", 1)] {
@@ -263,6 +274,13 @@ fn check_tables(broker: &Broker, place: &Path) {
         let commits = events.iter().filter(|event| event["kind"] == "commit");
         assert_eq!(commits.filter_map(|commit| commit["rows"].as_u64()).sum::<u64>(), 1, "{events:?}");
         assert_eq!(matched(), rows + 1, "{topic}");
+    }
+    if level >= UPSERT_LEVEL {
+        let matched = || table(&lake, broker, "verify stock")[0]["matched"].take();
+        assert_eq!(matched(), 2, "the release's rows of stock");
+        said_with(broker, &words(CHANGE_STOCK), b"apple={\"count\":8}\nplum=\n");
+        table(&lake, broker, "sync stock --once --no-maintenance");
+        assert_eq!(matched(), 1, "one row is replaced, and the other is deleted");
     }
 }
 

@@ -51,3 +51,8 @@ fn the_data_checksums_and_cordon_of_bfa16178_open() {
 fn the_data_waiting_groups_and_tables_of_f07b7eb5_open() {
     opens("f07b7eb5", 12);
 }
+
+#[test]
+fn the_data_and_upsert_tables_of_6a74a5a7_open() {
+    opens("6a74a5a7", 13);
+}
