@@ -58,7 +58,7 @@ pub enum PartitionError {
         /// The requested offset.
         asked: Offset,
     },
-    /// acks=all while the ISR is smaller than `min.insync.replicas`.
+    /// A write that needs replicas, while the ISR is smaller than `min.insync.replicas`.
     #[error("the ISR has {}, but min.insync.replicas requires {needed}", counted(.isr, "member"))]
     NotEnoughReplicas {
         /// Members of the ISR.

@@ -120,7 +120,8 @@ impl ReplicaCore {
     pub(crate) fn check_appending(&self, acks: Acks) -> Result<LeaderEpoch, PartitionError> {
         let epoch = self.check_writable()?;
         let leadership = self.replica.leadership().ok_or(PartitionError::NotLeader)?;
-        if acks == Acks::All && !leadership.has_enough_replicas() {
+        let needs_replicas = acks == Acks::All || (acks == Acks::Leader && leadership.guards_acks_one);
+        if needs_replicas && !leadership.has_enough_replicas() {
             let needed = leadership.min_insync_replicas;
             return Err(PartitionError::NotEnoughReplicas { isr: leadership.isr.len(), needed });
         }

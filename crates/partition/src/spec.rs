@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{CopyStage, MetadataImage, PartitionImage, PartitionTier, TopicImage};
+use ottla_cluster::image::{CopyStage, MetadataImage, MinInsync, PartitionImage, PartitionTier, TopicImage};
 use ottla_cluster::replica::{Following, Leadership};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::log::CopyState;
@@ -66,14 +66,19 @@ impl ReplicaSpec {
         topic: &TopicImage,
         (index, partition): (i32, &PartitionImage),
         settings: Arc<TopicSettings>,
-        min_insync_replicas: usize,
+        min_insync: MinInsync,
         throttling: Throttling,
     ) -> Self {
         let following = Following { leader: partition.leader, epoch: partition.leader_epoch };
         let role = if partition.leader == me {
             let yields_from =
                 (image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL).then_some(partition.loss_epoch);
-            Role::Leader(Leadership { yields_from, ..Leadership::of(partition, min_insync_replicas) })
+            let guards_acks_one = min_insync == MinInsync::ByReplicas;
+            Role::Leader(Leadership {
+                guards_acks_one,
+                yields_from,
+                ..Leadership::of(partition, min_insync.of(partition))
+            })
         } else if partition.leader.0 < 0 {
             Role::Leaderless
         } else if partition.is_lost_on(me) {

@@ -236,6 +236,7 @@ impl LeaderState {
     pub(super) fn renew(&mut self, leadership: Leadership) {
         if leadership.partition_epoch < self.leadership.partition_epoch {
             self.leadership.min_insync_replicas = leadership.min_insync_replicas;
+            self.leadership.guards_acks_one = leadership.guards_acks_one;
             return;
         }
         let is_settled = |proposal: &Proposal| proposal.partition_epoch < leadership.partition_epoch;

@@ -120,6 +120,9 @@ pub struct Leadership {
     pub isr: Vec<BrokerId>,
     /// How many replicas have to be in sync before anything is committed.
     pub min_insync_replicas: usize,
+    /// Whether `acks=1` is refused too while too few replicas are in sync. Such records would be lost if an eligible replica became the
+    /// leader, as it can after a restart of all brokers. A `min.insync.replicas` that is set applies only to `acks=all`, as in Kafka.
+    pub guards_acks_one: bool,
     /// Replicas that may not join the ISR, because they have no disk space or their brokers are degraded.
     pub kept_out: Vec<BrokerId>,
     /// Replicas that have left the ISR because their brokers were degraded, and may join it again.
@@ -146,6 +149,7 @@ impl Leadership {
             replicas: partition.replicas.clone(),
             isr: partition.isr.clone(),
             min_insync_replicas: partition.min_isr(min_insync_replicas),
+            guards_acks_one: false,
             kept_out: partition.replicas.iter().copied().filter(is_kept_out).collect(),
             returning: partition.returning.clone(),
             eligible: partition.eligible.clone(),

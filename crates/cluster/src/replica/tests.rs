@@ -14,6 +14,7 @@ fn leadership(isr: &[i32], min_insync_replicas: usize) -> Leadership {
         returning: Vec::new(),
         eligible: Vec::new(),
         yields_from: None,
+        guards_acks_one: false,
         handover: Default::default(),
     }
 }

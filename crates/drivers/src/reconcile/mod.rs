@@ -153,7 +153,7 @@ fn reconcile_topic(
             topic,
             (index, partition),
             settings.clone(),
-            min_insync.of(partition),
+            min_insync,
             throttling,
         );
         apply(host, replica, spec);

@@ -584,6 +584,7 @@ fn a_replica_that_has_room_again_is_looked_at_although_nothing_is_written() {
             returning: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
+            guards_acks_one: false,
             handover: Default::default(),
         };
         change(&partition, |spec| spec.role = Role::Leader(leadership));

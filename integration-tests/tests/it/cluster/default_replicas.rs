@@ -21,10 +21,12 @@ fn a_topic_gains_replicas_as_brokers_join_and_then_needs_two_in_sync() {
     assert_eq!(cli::said(&cluster, &["consume", "orders"]), "alone\ntwo copies\n");
 
     cluster.brokers[1].stop();
-    let mut produce = cli::command(&cluster, &["produce", "orders", "--timeout", "2s"]);
-    let refused = cli::finish(&mut produce, b"one copy\n");
-    assert!(
-        !refused.status.success() && cli::text(&refused.stderr).contains("NOT_ENOUGH_REPLICAS"),
-        "{refused:?}"
-    );
+    for acks in ["all", "1"] {
+        let mut produce = cli::command(&cluster, &["produce", "orders", "--timeout", "2s", "--acks", acks]);
+        let refused = cli::finish(&mut produce, b"one copy\n");
+        assert!(
+            !refused.status.success() && cli::text(&refused.stderr).contains("NOT_ENOUGH_REPLICAS"),
+            "{refused:?}"
+        );
+    }
 }

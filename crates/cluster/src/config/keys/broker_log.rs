@@ -34,7 +34,7 @@ keys! {
     pub const DEFAULT_REPLICATION_FACTOR: Key<i32> = KeyDef::new(
         "default.replication.factor", Int, Some("3"), ReadOnly, Any,
         Honoured("Number of replicas of a new topic if the request does not specify it. Unless this key is set, a topic in a cluster with fewer brokers gets one replica on each, and gains the others as brokers join. For a topic that is created on first use, the value of the broker counts if it is set there; otherwise that of the coordinators."),
-    );
+    ).differs_from_kafka(Some("1"));
     pub const DELETE_TOPIC_ENABLE: Key<bool> = KeyDef::new(
         "delete.topic.enable", Boolean, Some("true"), ReadOnly, Any,
         Honoured("Whether clients can delete topics. Only takes effect on coordinators."),
@@ -174,7 +174,7 @@ keys! {
     pub const MESSAGE_MAX_BYTES: Key<i32> =
         KeyDef::new("message.max.bytes", Int, Some("1048588"), ClusterWide, AtLeast(0), Honoured("Default of max.message.bytes."));
     pub const MIN_INSYNC_REPLICAS: Key<i32> =
-        KeyDef::new("min.insync.replicas", Int, Some("2"), AllBrokers, AtLeast(1), Honoured("Default of the topic key of the same name. Unless one of the two keys is set, a partition with fewer than three replicas needs only one in sync."));
+        KeyDef::new("min.insync.replicas", Int, Some("2"), AllBrokers, AtLeast(1), Honoured("Default of the topic key of the same name. Unless one of the two keys is set, a partition with fewer than three replicas needs only one in sync.")).differs_from_kafka(Some("1"));
     pub const NUM_PARTITIONS: Key<i32> = KeyDef::new(
         "num.partitions", Int, Some("1"), ReadOnly, AtLeast(1),
         Honoured("Number of partitions of a new topic if the request does not specify it. For a topic that is created on first use, the value of the broker counts if it is set there; otherwise that of the coordinators."),

@@ -125,7 +125,7 @@ keys! {
     );
     pub const MIN_INSYNC_REPLICAS: Key<i32> = KeyDef::overriding(
         "min.insync.replicas", Topic, &[same(broker::MIN_INSYNC_REPLICAS)],
-        Honoured("Minimum number of replicas in sync. With fewer, writes with acks=all are refused, and no new records are committed. The default is 1 for a partition with fewer than three replicas."),
+        Honoured("Minimum number of replicas in sync. With fewer, writes with acks=all are refused, and no new records are committed. The default is 1 for a partition with fewer than three replicas. Unless the key is set, writes with acks=1 are refused as well."),
     );
     pub const OTTLA_DELETION_PROTECTION: Key<bool> = KeyDef::new(
         "ottla.deletion.protection", Boolean, Some("false"), Topic, Any,
@@ -133,7 +133,7 @@ keys! {
     ).since(SCHEMAS_LEVEL);
     pub const OTTLA_DURABILITY: Key<Durability> = KeyDef::overriding(
         "ottla.durability", Topic, &[same(broker::OTTLA_DURABILITY)],
-        Honoured("When writes with acks=all are acknowledged. durable: when the records are on disk on all replicas in sync. replicated: when they are in the memory of all replicas in sync, as in Kafka. Then set min.insync.replicas to 2 or more, so that a power failure of one broker loses nothing."),
+        Honoured("When writes with acks=all are acknowledged. durable: when the records are on disk on all replicas in sync. replicated: when they are in the memory of all replicas in sync, as in Kafka. A power failure of one broker then loses nothing only if at least two replicas have to be in sync."),
     );
     pub const OTTLA_SCHEMA_VALIDATION: Key<String> = KeyDef::new(
         "ottla.schema.validation", Text, Some("none"), Topic, OneOf(&["none", "records"]),

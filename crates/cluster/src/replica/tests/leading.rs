@@ -31,6 +31,7 @@ impl Script {
             returning: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
+            guards_acks_one: false,
             handover: Default::default(),
         };
         replica.handle_lead(leadership.clone());

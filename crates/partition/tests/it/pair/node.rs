@@ -172,6 +172,7 @@ impl Node {
             returning: Vec::new(),
             eligible: Vec::new(),
             yields_from: None,
+            guards_acks_one: false,
             handover: Default::default(),
         };
         self.change(|spec| spec.role = Role::Leader(leadership));
