@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::limits::PRODUCERS_MAX;
 use crate::partitions::Partitions;
 use crate::partitions::cleaner;
-use crate::partitions::{repair, scrubber};
+use crate::partitions::{recovery, repair, scrubber};
 
 /// How long syncs that nobody waits for are gathered.
 const NOTED_GATHER: Duration = Duration::from_millis(500);
@@ -45,7 +45,9 @@ pub fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<Join
     let level = |count: &AtomicU64| Level::of(count.load(Ordering::Relaxed), PRODUCERS_MAX as u64);
     partitions.metrics.budgets.watch_part(Limit::PRODUCERS, &producers, level);
     let (recovered, removed_at_ms) = (partitions.clone(), AtomicI64::new(now_ms()));
+    let (checked, stop_checking) = (partitions.clone(), stop.clone());
     vec![
+        tokio::task::spawn_blocking(move || recovery::open_suspects(&checked, &stop_checking)),
         // A second crash should not have to read again what this start has read.
         tokio::task::spawn_blocking(move || advance_resume_points(&recovered)),
         every(config.log_retention_check_interval, partitions, stop, retain),

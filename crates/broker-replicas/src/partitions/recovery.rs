@@ -10,8 +10,10 @@ use ottla_cluster::image::MetadataImage;
 use ottla_partition::Partition;
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::names::TopicPartition;
+use tokio_util::sync::CancellationToken;
 
 use crate::disks::logs::Logs;
+use crate::partitions::Partitions;
 use crate::partitions::topics::Topics;
 
 /// How often a long recovery logs its progress.
@@ -38,6 +40,22 @@ pub fn run(topics: &Topics, logs: &Logs, image: &MetadataImage, threads_per_dire
         .collect();
     logs.sync_unrecovered();
     open_all(&per_directory, threads_per_directory);
+}
+
+/// Opens the logs without other replicas that seem to lack segments, so that the loss is reported before a client uses them. Logs with
+/// other replicas are opened by replication. Blocks.
+pub(super) fn open_suspects(partitions: &Partitions, stop: &CancellationToken) {
+    let (Partitions { topics, logs, .. }, image) = (partitions, partitions.image());
+    for name in logs.known().into_iter().take_while(|_| !stop.is_cancelled()) {
+        let assigned = image.topic_by_name(&name.topic).and_then(|topic| topic.partition(name.partition));
+        if assigned.is_some_and(|it| it.replicas.len() == 1)
+            && let Some(partition) = served(topics, &image, &name)
+            && logs.directory(partition.key()).is_some_and(|it| it.was_clean() && it.may_lack_segments(&name))
+            && let Err(error) = partition.open_now(now_ms())
+        {
+            tracing::debug!(partition = %partition.key(), %error, "cannot open a log");
+        }
+    }
 }
 
 fn open_all(per_directory: &[Vec<Arc<Partition>>], threads_per_directory: usize) {

@@ -6,10 +6,10 @@ use ottla_protocol::ids::{Offset, Uuid};
 
 use super::LogDirectory;
 use crate::descriptors::Descriptors;
-use crate::files::is_no_space;
+use crate::files::{Entry, is_no_space};
 use crate::log::{DamagedRange, Log, LogConfig, LogError, OnDamage, RecoveryReport, SegmentList};
 use crate::meta::{DirectoryTopic, PARTITION_METADATA_FILE, PartitionMetadata};
-use crate::names::TopicPartition;
+use crate::names::{TopicPartition, base_offset_of, orphaned_indexes};
 
 /// By a file of this name in a partition's directory, an operator accepts the loss of its records. An empty directory does not mean that,
 /// since fsck may leave one.
@@ -169,8 +169,27 @@ impl LogDirectory {
         PartitionMetadata { topic_id }.write(&*self.files, &dir).map_err(|error| write_error(&dir, error))
     }
 
-    /// Lets a log without segments begin anew, if an operator has accepted the loss.
-    fn accept_loss(&self, LogRequest { partition, warn, .. }: LogRequest<'_>) -> Result<(), LogError> {
+    /// Whether the names and sizes of a closed log's files suggest that segments are missing. Only opening the log decides that.
+    #[must_use]
+    pub fn may_lack_segments(&self, partition: &TopicPartition) -> bool {
+        let entries = self.files.list(&self.partition_dir(partition)).unwrap_or_default();
+        let segment = |entry: &Entry| Some((base_offset_of(&entry.name, "log")?, entry.size_bytes));
+        let mut segments: Vec<_> = entries.iter().filter_map(segment).collect();
+        if segments.is_empty() {
+            let from = self.open_existing_from(partition);
+            return from.recovery_point > from.log_start_offset;
+        }
+        segments.sort_unstable();
+        !orphaned_indexes(&entries).is_empty()
+            || SegmentList::among(&entries).is_some_and(|list| !list.matches(&segments))
+    }
+
+    /// Lets a log without segments begin anew, if an operator has accepted the loss. The only replica continues after the lost offsets,
+    /// since consumers that have committed them would skip new records there. Other logs continue where a follower or the bucket ends.
+    fn accept_loss(
+        &self,
+        LogRequest { partition, on_damage, warn, .. }: LogRequest<'_>,
+    ) -> Result<(), LogError> {
         let dir = self.partition_dir(partition);
         let accepted = dir.join(ACCEPT_LOSS_FILE);
         let failed = |error| LogError::io(format!("cannot accept the loss of {}", dir.display()), error);
@@ -183,9 +202,15 @@ impl LogDirectory {
             ));
         } else {
             let from = self.open_from(partition);
-            self.lower_recovery_point(partition, from.log_start_offset).map_err(failed)?;
-            SegmentList::remove_from(&*self.files, &dir).map_err(failed)?;
             let until = from.recovery_point;
+            if on_damage == (OnDamage::OnlyReplica { uploaded_end: Offset(0) })
+                && until > from.log_start_offset
+            {
+                self.raise_log_start(partition, until).map_err(failed)?;
+            } else {
+                self.lower_recovery_point(partition, from.log_start_offset).map_err(failed)?;
+            }
+            SegmentList::remove_from(&*self.files, &dir).map_err(failed)?;
             warn(&format!(
                 "starting an empty log: an operator has accepted the loss of its records up to offset {until}"
             ));

@@ -41,6 +41,13 @@ impl SegmentList {
         lists.try_for_each(|entry| files.remove_file(&dir.join(&entry.name)))
     }
 
+    /// Whether it lists exactly the segments with these base offsets and sizes, which are in ascending order.
+    pub(crate) fn matches(self, segments: &[(Offset, u64)]) -> bool {
+        segments.split_last().is_some_and(|((last, _), closed)| {
+            *last == self.last && checksum(closed.iter().copied()) == self.checksum
+        })
+    }
+
     pub(crate) fn file_name(self) -> String {
         let Self { first, unbroken_from, last, checksum } = self;
         format!("{PREFIX}{first}.{unbroken_from}.{last}.{checksum:08x}{CHECKSUM_SUFFIX}")
@@ -52,6 +59,12 @@ impl SegmentList {
         let (first, unbroken_from, last) = (offset()?, offset()?, offset()?);
         Some(Self { first, unbroken_from, last, checksum: u32::from_str_radix(fields.next()?, 16).ok()? })
     }
+}
+
+/// The checksum of the base offsets and sizes of closed segments.
+fn checksum(closed: impl Iterator<Item = (Offset, u64)>) -> u32 {
+    let numbers = closed.flat_map(|(base_offset, size_bytes)| [base_offset.0, size_bytes.cast_signed()]);
+    crc_fast::crc32_iscsi(&Vec::from_iter(numbers.flat_map(i64::to_be_bytes)))
 }
 
 /// A log's knowledge of its list.
@@ -68,10 +81,9 @@ impl SegmentStore {
     pub(super) fn segment_list(&self) -> Option<SegmentList> {
         let last = self.segments.back().filter(|_| self.segments.len() > 1)?.base_offset;
         let closed = self.segments.iter().take(self.segments.len() - 1);
-        let numbers = closed.flat_map(|segment| [segment.base_offset.0, segment.size_bytes.cast_signed()]);
-        let bytes: Vec<u8> = numbers.flat_map(i64::to_be_bytes).collect();
+        let checksum = checksum(closed.map(|segment| (segment.base_offset, segment.size_bytes)));
         let (first, unbroken_from) = (self.segments.first_base(), self.listed.unbroken_from);
-        Some(SegmentList { first, unbroken_from, last, checksum: crc_fast::crc32_iscsi(&bytes) })
+        Some(SegmentList { first, unbroken_from, last, checksum })
     }
 
     /// Removes the list, before a change that would make it wrong. This needs no disk space.

@@ -384,6 +384,32 @@ fn the_only_replica_stays_closed_until_a_loss_is_accepted_and_assigns_no_offset_
 }
 
 #[test]
+fn a_missing_segment_is_suspected_without_opening_the_log() {
+    let is_suspect = |disk: &Disk| open_directory(&disk.files).unwrap().may_lack_segments(&name());
+    assert!(!is_suspect(&Disk::new(CLEAN)));
+    for index in [0, 2, 5] {
+        let disk = Disk::new(CLEAN);
+        disk.remove_segment(index);
+        assert!(is_suspect(&disk), "{index}");
+    }
+}
+
+#[test]
+fn the_only_replica_continues_after_the_offsets_of_a_lost_directory() {
+    let disk = Disk::new(CLEAN);
+    let end = disk.recovery_point();
+    disk.files.remove_dir_all(&dir()).unwrap();
+    disk.files.create_dir_all(&dir()).unwrap();
+    assert!(open_directory(&disk.files).unwrap().may_lack_segments(&name()));
+    let accepted = dir().join(ottla_storage::directory::ACCEPT_LOSS_FILE);
+    disk.files.open(&accepted, ottla_storage::files::Open::Create).unwrap();
+    for _ in 0..2 {
+        let Opened { log, .. } = disk.open(TOPIC, ONLY_REPLICA).unwrap();
+        assert_eq!((log.start_offset(), log.end_offset()), (end, end));
+    }
+}
+
+#[test]
 fn accepting_one_loss_does_not_accept_a_later_one_at_lower_offsets() {
     let disk = Disk::new(CLEAN);
     for index in [4, 2] {

@@ -105,7 +105,7 @@ impl Evidence {
             "no-leader",
             text,
             lines,
-            format!("Start a broker that has an in-sync replica. {BROKERS_REMEDY}"),
+            format!("Start a broker that has an in-sync replica. {BROKERS_REMEDY} If that broker is running, its log names the damaged file or failed disk."),
         ))
     }
 

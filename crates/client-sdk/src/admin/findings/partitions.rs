@@ -12,7 +12,7 @@ use crate::offsets::TopicPartition;
 
 const ABORT_WARNING: &str = OpenTransaction::ABORT_WARNING;
 const READ_COMMITTED: i8 = 1;
-const LEADER_REMEDY: &str = "Start a broker that has an in-sync replica. `ottla cluster brokers` and `ottla cluster health` show which are offline.";
+const LEADER_REMEDY: &str = "Start a broker that has an in-sync replica. `ottla cluster brokers` and `ottla cluster health` show which are offline. If that broker is running, its log names the damaged file or failed disk.";
 
 type Logs<'a> = [(&'a TopicPartition, &'a Log)];
 
