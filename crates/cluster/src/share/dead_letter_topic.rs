@@ -42,16 +42,18 @@ fn default_name(group_id: &str, layers: &Layers<'_>, image: &MetadataImage) -> S
     let required = layers.get(broker::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX);
     let prefix = if DEFAULT_PREFIX.starts_with(&required) { DEFAULT_PREFIX } else { required.as_str() };
     let plain = format!("{prefix}{group_id}");
-    if takes_dead_letters(image, &plain) {
-        return plain;
-    }
     let suffix = format!("-{:08x}", group_hash(group_id));
     let legal = plain.chars().map(|sign| if is_legal_in_topic_name(sign) { sign } else { '-' });
     let hashed: String = legal.take(TOPIC_NAME_BYTES_MAX - suffix.len()).chain(suffix.chars()).collect();
     let is_free = validate_topic_name(&plain).is_ok()
         && image.topic_by_name(&plain).is_none()
         && image.colliding_topic(&plain).is_none();
-    if is_free && !takes_dead_letters(image, &hashed) { plain } else { hashed }
+    // A group keeps the topic that has its dead letters.
+    if (is_free || takes_dead_letters(image, &plain)) && !takes_dead_letters(image, &hashed) {
+        plain
+    } else {
+        hashed
+    }
 }
 
 #[cfg(test)]

@@ -225,8 +225,11 @@ impl Share {
         if self.is_busy(now) { Err(ErrorCode::CoordinatorLoadInProgress.into()) } else { Ok(()) }
     }
 
-    /// The share coordinators delete the state of such topics on their own.
+    /// The share coordinators delete the state of such topics on their own. A new topic with the same name is awaited.
     pub(super) fn forget_deleted_topics(&mut self, image: &MetadataImage) {
+        let begun = self.initializing.iter().chain(&self.initialized);
+        let gone = begun.filter(|(id, _)| image.topic_by_id(id).is_none());
+        self.awaited.extend(gone.map(|(_, (name, _))| name.clone()));
         let all = [&mut self.initializing, &mut self.initialized, &mut self.deleting];
         let deleted =
             all.map(|topics| topics.extract_if(.., |id, _| image.topic_by_id(id).is_none()).count());

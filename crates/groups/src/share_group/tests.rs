@@ -7,7 +7,7 @@ use ottla_protocol::generated::share_group_heartbeat::ShareGroupHeartbeatRequest
 use ottla_test_support::script::{Rng, Words, compare};
 
 use super::*;
-use crate::tests::topics::{set_copy, set_topic};
+use crate::tests::topics::{recreate_topic, set_copy, set_topic};
 use crate::{Action, Client, Event, GroupShard, Machine, Now, Reply, Request, RequestId};
 
 struct World {
@@ -57,6 +57,11 @@ impl World {
             "delete" => Request::DeleteGroup("g".into()),
             "topic" => {
                 set_topic(&mut self.image, words.subject, words.number("count", 0));
+                self.shard.set_image(self.image.clone());
+                return Vec::new();
+            }
+            "recreate" => {
+                recreate_topic(&mut self.image, words.subject);
                 self.shard.set_image(self.image.clone());
                 return Vec::new();
             }
@@ -261,6 +266,22 @@ fn a_topic_that_is_created_after_the_subscription_begins_at_zero() {
          epoch=2 needs-state
          > initialize
          job epoch=0 later0@0 later1@0",
+    );
+}
+
+#[test]
+fn a_topic_that_is_recreated_between_two_heartbeats_begins_at_zero() {
+    check(
+        "> beat a topics=t
+         epoch=2 needs-state
+         > initialize
+         job epoch=2 t0@-1 t1@-1
+         > finish
+         > recreate t
+         > beat a epoch=2
+         epoch=2 needs-state
+         > initialize
+         job epoch=0 t0@0",
     );
 }
 

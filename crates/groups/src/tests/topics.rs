@@ -37,6 +37,19 @@ pub(crate) fn set_topic(image: &mut Arc<MetadataImage>, name: &str, count: i32) 
     }
 }
 
+/// Replaces a topic by one with the same name, another id and one partition.
+pub(crate) fn recreate_topic(image: &mut Arc<MetadataImage>, name: &str) {
+    set_topic(image, name, 0);
+    let mut topic_id = id_of(name);
+    topic_id.0[0] = 1;
+    apply(image, TopicRecord { name: name.into(), topic_id, ..Default::default() });
+    let (replicas, isr) = (vec![1], vec![1]);
+    apply(
+        image,
+        PartitionRecord { topic_id, partition_id: 0, replicas, isr, leader: 1, ..Default::default() },
+    );
+}
+
 /// `state` is closed, sealed, reclaimed, opened or released. `pending` is a group that has to wait.
 pub(crate) fn set_copy(image: &mut Arc<MetadataImage>, name: &str, state: &str, pending: Option<&str>) {
     let pending_groups = Vec::from_iter(pending.map(group_hash));
