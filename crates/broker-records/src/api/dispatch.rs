@@ -154,6 +154,9 @@ impl Dispatch {
             Some(meter) => metering::serve(meter, api.quota, frame_bytes, || (api.serve)(raw)),
         };
         served.map_err(|reason| {
+            if reason == STALE {
+                self.state.readmissions.expect_return(connection, std::time::Instant::now());
+            }
             closing(if reason == STALE { ErrorCode::BrokerNotAvailable.name() } else { invalid }, reason)
         })
     }

@@ -5,6 +5,7 @@ pub mod dispatch;
 pub mod leaders;
 pub mod metering;
 pub mod old_clients;
+pub mod readmission;
 pub mod reasons;
 pub mod records;
 pub mod redirects;

@@ -37,6 +37,7 @@ use ottla_protocol::ids::BrokerId;
 use ottla_transport::server::ConnectionInfo;
 
 use crate::api::old_clients::OldClients;
+use crate::api::readmission::Readmissions;
 use crate::api::records::early_batches::EarlyBatches;
 use crate::api::records::fetch_sessions::FetchSessions;
 use crate::api::redirects::Redirects;
@@ -84,6 +85,8 @@ pub struct State {
     pub early_batches: EarlyBatches,
     /// Clients that are being sent to other brokers because this one is isolated.
     pub redirects: Redirects,
+    /// Those clients, in case they come back.
+    pub readmissions: Readmissions,
     /// Clients whose protocol is too old.
     pub old_clients: OldClients,
     /// What was lately seen of consumers.
@@ -153,6 +156,7 @@ impl State {
             // Only super users have no `Access`.
             && self.authorization.access(connection, api, &[], || self.image()).is_some()
             && !self.authorization.is_broker(connection, api, || self.image())
+            && (self.controller.is_replaced() || !self.readmissions.admit(connection, std::time::Instant::now()))
     }
 
     /// Where requests are counted for the history.

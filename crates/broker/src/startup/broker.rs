@@ -34,6 +34,7 @@ use ottla_broker_node::membership::producer_ids::ProducerIds;
 use ottla_broker_node::membership::reachable;
 use ottla_broker_records::api::dispatch::Dispatch;
 use ottla_broker_records::api::old_clients::OldClients;
+use ottla_broker_records::api::readmission::Readmissions;
 use ottla_broker_records::api::records::early_batches::EarlyBatches;
 use ottla_broker_records::api::records::fetch_sessions::FetchSessions;
 use ottla_broker_records::api::redirects::Redirects;
@@ -604,6 +605,7 @@ pub(crate) fn assemble(
         transactions,
         followers: Arc::default(),
         redirects: Redirects::default(),
+        readmissions: Readmissions::default(),
         sessions: FetchSessions::new(
             slots,
             config.budget(FETCH_SESSIONS_BYTES_MAX),
