@@ -355,4 +355,9 @@ fn with_authentication_the_controller_listener_needs_an_explicit_protocol() {
     let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     assert!(error(&[acls, separate[0], separate[1]]).contains("this broker enforces ACLs"));
     config(&[acls, "super.users=User:ANONYMOUS", separate[0], separate[1]]);
+    let named_plaintext =
+        ["listeners=SASL_PLAINTEXT://a:2,PLAINTEXT://a:3", "controller.listener.names=PLAINTEXT"];
+    let brokers = "inter.broker.listener.name=SASL_PLAINTEXT";
+    let refusal = error(&[common[0], named_plaintext[0], named_plaintext[1], brokers]);
+    assert!(refusal.contains("the controller listener PLAINTEXT has no entry"), "{refusal}");
 }

@@ -100,7 +100,13 @@ pub fn check_controller_protocols(
     let maps = [r.value(key.definition), set.get(key.name).map(String::as_str)];
     let entries =
         || maps.into_iter().flatten().flat_map(|map| map.split(',')).filter_map(|it| it.split_once(':'));
-    let is_mapped = |name: &str| entries().any(|(mapped, _)| mapped.trim().eq_ignore_ascii_case(name));
+    // The default map has an open entry too, for a listener that is named PLAINTEXT.
+    let is_explicit = settings.get(key.name).is_some() || set.contains_key(key.name);
+    let is_mapped = |name: &str| {
+        entries().any(|(mapped, protocol)| {
+            mapped.trim().eq_ignore_ascii_case(name) && (is_explicit || protocol != "PLAINTEXT")
+        })
+    };
     let remote = listeners.to_controllers.iter().filter(|_| !roles.controller).map(|(name, _)| name);
     let mut used = listeners.controllers.iter().map(|listener| &listener.name).chain(remote);
     let Some(name) = used.find(|name| !is_mapped(name)) else { return Ok(()) };

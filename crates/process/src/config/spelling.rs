@@ -106,7 +106,7 @@ impl Names {
         let digits = |text: &str| text.replace(|sign: char| !sign.is_ascii_digit(), "");
         let similar =
             self.listeners.iter().flat_map(|listener| for_listener(listener, key)).filter_map(|known| {
-                let most = usize::from(written.len() > fixed + 4 && digits(name) == digits(&known));
+                let most = usize::from(written.len() > fixed + 2 && digits(name) == digits(&known));
                 let distance = distance(&written, &known);
                 (distance <= most).then_some((distance, known))
             });

@@ -269,6 +269,7 @@ fn a_near_miss_gets_the_right_spelling_and_that_of_a_protection_is_refused() {
             "refused: listener.name.internal.ssl.client.auth",
         ),
         ("listener.name.client.ssl.client.auth=required", "refused: listener.name.clients.ssl.client.auth"),
+        ("listener.name.nt1.ssl.client.auth=required", "refused: listener.name.net1.ssl.client.auth"),
         ("listeners.name.net1.ssl.client.auth=required", "refused: listener.name.net1.ssl.client.auth"),
         (
             "config.providers.secrets.param.allowed.path=/a",
