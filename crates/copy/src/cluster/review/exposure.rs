@@ -227,7 +227,7 @@ impl Comparison<'_> {
         if self.hides_acls {
             "the source's ACLs cannot be read, which requires Describe on its cluster"
         } else if !of_source.contains(&permission) {
-            "the source does not have this ACL: remove it with `ottla acl remove`, or add it there"
+            "this ACL does not apply to the topic on the source: remove it with `ottla acl remove`, add a denial, or restore the topic under another name"
         } else if !self.has_same_groups {
             "clients may belong to other groups there: set the same ottla.oauthbearer.groups.claim.name on both \
              clusters, and grant DescribeConfigs on them"
