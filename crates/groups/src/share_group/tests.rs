@@ -273,13 +273,13 @@ fn a_topic_that_is_created_after_the_subscription_begins_at_zero() {
 fn a_topic_that_is_recreated_between_two_heartbeats_begins_at_zero() {
     check(
         "> beat a topics=t
-         epoch=2 needs-state
+         epoch=1 needs-state
          > initialize
          job epoch=2 t0@-1 t1@-1
          > finish
          > recreate t
-         > beat a epoch=2
-         epoch=2 needs-state
+         > beat a epoch=1
+         epoch=1 needs-state
          > initialize
          job epoch=0 t0@0",
     );
