@@ -404,8 +404,8 @@ pub(super) async fn note_of_cluster_settings(client: &Client) -> Option<Note> {
 /// A note on what was set for a group or for brokers at run time.
 fn own_settings(resource: &Resource, entries: &[ConfigEntry], advice: &str) -> Option<Note> {
     let shown = |entry: &ConfigEntry| match (entry.key.as_str(), entry.value.as_deref()) {
-        // Every cluster describes its default as set (KIP-966). A lower value on the target gets a note of its own.
-        ("min.insync.replicas", Some("1" | "2")) => None,
+        // Every cluster has this one (KIP-966).
+        ("min.insync.replicas", Some("1")) => None,
         // This remains after a broker is uncordoned.
         ("cordoned.log.dirs", Some("")) => None,
         (key, Some(value)) if !entry.is_sensitive => Some(format!("{key}={value}")),
