@@ -18,10 +18,13 @@ pub(crate) fn unpack(release: &str, level: i64) -> tempfile::TempDir {
 
 fn opens(release: &str, level: i64) {
     let place = unpack(release, level);
-    // As after a power cut, these records are only in the release's journal.
+    // As after a power cut, these records are only in the release's journal. From level 13 on, the kill has left them so.
     let data = place.path().join("killed/data");
-    fs::remove_dir_all(data.join("wide-0")).expect("a partition");
-    fs::write(data.join("wide-1/00000000000000000000.log"), b"").expect("a segment");
+    if level < 13 {
+        fs::remove_dir_all(data.join("wide-0")).expect("a partition");
+        fs::write(data.join("wide-1/00000000000000000000.log"), b"").expect("a segment");
+    }
+    assert!(!data.join("wide-0").exists());
     for end in ["clean", "killed"] {
         release_data::check(level, &place.path().join(end));
     }
