@@ -503,6 +503,15 @@ impl<'a> PartitionChange<'a> {
         if self.partition.leader == NO_LEADER && self.eligible().iter().any(goes) {
             return;
         }
+        // A suspect may still have everything, as a leader does that has yielded to a longer log. It stays until enough others have.
+        let complete = || self.isr.iter().copied().chain(self.eligible()).filter(|id| !goes(id)).count();
+        let staying = self.replicas.iter().filter(|(id, _)| !goes(id)).count();
+        if !self.removing.is_empty()
+            && self.last_eligible().iter().any(goes)
+            && complete() < self.min_isr(staying)
+        {
+            return;
+        }
         if self.keeps_leader && goes(&self.partition.leader) {
             return;
         }

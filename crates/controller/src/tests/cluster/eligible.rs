@@ -15,6 +15,29 @@ fn cluster(durability: &str) -> Cluster {
     c
 }
 
+#[test]
+fn a_move_keeps_a_leader_that_has_yielded_until_enough_replicas_have_its_records() {
+    let mut c = cluster("durable");
+    c.set_level(OTTLA_FEATURE_LEVEL);
+    c.admit(4, 1);
+    c.beat(4);
+    c.reassign("a", Some(&[4, 2, 3]));
+    c.isr("a", &[1, 4]);
+    c.reassign("a", None);
+    c.kill(1);
+    c.admit(1, 2);
+    c.beat(1);
+    let state = |c: &Cluster| {
+        let partition = &c.script.image().topic_by_name("a").unwrap().partitions[0];
+        (partition.leader.0, partition.replicas.len())
+    };
+    assert_eq!(state(&c), (4, 4));
+    c.isr("a", &[1]);
+    assert_eq!(state(&c), (1, 4), "only broker 1 is known to have everything");
+    c.isr("a", &[1, 2, 3]);
+    assert_eq!(state(&c), (1, 3));
+}
+
 /// A broker restarts after a clean stop.
 fn admit_in_order(c: &mut Cluster, id: i32) {
     let request =
