@@ -29,7 +29,7 @@ use crate::world::{LONG_LAG_MS, QUIET_US, World};
 /// Shorter than the lag limit of half of the runs, so that evicting followers for their lag is not enough.
 const WRITE_GAP_US_MAX: u64 = LONG_LAG_MS.unsigned_abs() * 1000 - 500_000;
 /// A topic with two replicas, at the two ends of a broken link. Neither can be kept out of the ISR.
-const PAIRED: &str = "paired";
+pub(crate) const PAIRED: &str = "paired";
 /// Time for that topic to be created.
 const CREATION_US: u64 = 1_000_000;
 /// The interval of the checks, and the longest pause of a producer.

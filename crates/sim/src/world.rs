@@ -267,7 +267,8 @@ impl World {
             ..CreatableTopicConfig::default()
         };
         // Two is the default for three replicas. With more brokers, a partition of the main topic may be moved to only two.
-        let is_default = min_insync_replicas == 2 && (name != crate::TOPIC || self.config.brokers == 3);
+        let has_three = name != crate::liveness::PAIRED && (name != crate::TOPIC || self.config.brokers == 3);
+        let is_default = min_insync_replicas == 2 && has_three;
         let min_insync = (!is_default).then(|| min_insync_replicas.to_string());
         let mut configs = Vec::from_iter(min_insync.map(|count| set("min.insync.replicas", count)));
         if name == crate::TOPIC {
