@@ -489,15 +489,17 @@ async fn who_may_log_in_and_how_is_changed() {
         let login = Some(SaslLogin::plain(user, password));
         fixture.connect(ClientOptions { login, ..ClientOptions::default() }).await
     };
-    let kept = log_in("alice", "wonderland").await.expect("known from the start");
+    let removed = log_in("alice", "wonderland").await.expect("known from the start");
     assert!(log_in("bob", "can-we-fix-it").await.is_err());
     fixture
         .change(&[(USERS, "PlainLoginModule required user_bob=\"can-we-fix-it\";")])
         .await
         .expect("a good one");
-    log_in("bob", "can-we-fix-it").await.expect("known now");
+    let kept = log_in("bob", "can-we-fix-it").await.expect("known now");
     assert!(log_in("alice", "wonderland").await.is_err());
-    ask(&kept).await.expect("who is connected stays");
+    let closed = async { while ask(&removed).await.is_ok() {} };
+    let closed = tokio::time::timeout(SOON, closed).await;
+    closed.expect("the connection of a removed user is closed");
 
     fixture.refuses(&[(USERS, "PlainLoginModule required;")], "there are no users").await;
     fixture.refuses(&[(MECHANISMS, "GSSAPI")], "requires the options keyTab and principal").await;
@@ -510,5 +512,6 @@ async fn who_may_log_in_and_how_is_changed() {
     log_in("bob", "can-we-fix-it").await.expect("by one of both");
     fixture.change(&[(MECHANISMS, "SCRAM-SHA-512")]).await.expect("a good one");
     assert!(log_in("bob", "can-we-fix-it").await.is_err());
+    ask(&kept).await.expect("disabling a mechanism closes no connection");
     assert!(!fixture.broker.log_text().contains("can-we-fix-it"));
 }
