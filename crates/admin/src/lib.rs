@@ -27,6 +27,7 @@ pub mod losses;
 pub mod moves;
 pub mod names;
 pub mod offset_spec;
+pub mod omissions;
 pub mod placement;
 pub mod planner;
 pub mod purge;

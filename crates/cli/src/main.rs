@@ -26,6 +26,7 @@ mod moves;
 mod msk;
 mod oauth;
 mod options;
+mod outcome;
 mod output;
 mod patterns;
 mod platform;
@@ -65,14 +66,15 @@ const STACK_BYTES: usize = 8 << 20;
 
 fn main() -> ExitCode {
     ottla_resolver::avoid_nss_modules();
-    match habits::parse().and_then(run) {
+    outcome::print_omissions();
+    outcome::exit_code(match habits::parse().and_then(run) {
         Ok(code) => code,
         Err(error) if failure::is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             failure::tell(&error);
             ExitCode::from(failure::exit_code(&error))
         }
-    }
+    })
 }
 
 fn run(options: Options) -> Result<ExitCode> {
@@ -91,11 +93,17 @@ fn run(options: Options) -> Result<ExitCode> {
     settings::remark_on_misspelled_variables();
     let settings = Settings::resolve(&options.global, &environment)?;
     let settings = if let Command::Health = options.command { settings.of_probe() } else { settings };
+    let code = run_with(options, &environment, &settings);
+    outcome::append_omissions(settings.output);
+    code
+}
+
+fn run_with(options: Options, environment: &Environment, settings: &Settings) -> Result<ExitCode> {
     let mut out = OutputWriter::new(settings.output, options.global.color);
     match options.command {
-        Command::Dump(args) => return dump::run(args.command, &settings, options.global.color),
+        Command::Dump(args) => return dump::run(args.command, settings, options.global.color),
         Command::Profile { .. } => {
-            settings::show_profiles(&environment, &mut out)?;
+            settings::show_profiles(environment, &mut out)?;
             out.flush()?;
             return Ok(ExitCode::SUCCESS);
         }
@@ -110,25 +118,25 @@ fn run(options: Options) -> Result<ExitCode> {
     let code = runtime.block_on(async {
         match options.command {
             // It has to work where no session can start.
-            Command::Doctor(args) => return doctor::run(args, &settings, &mut out).await,
+            Command::Doctor(args) => return doctor::run(args, settings, &mut out).await,
             // These have two clusters, or none.
             Command::Migrate(args) => {
-                return copy::migrate::run(args, &options.global, &environment, &settings, &mut out).await;
+                return copy::migrate::run(args, &options.global, environment, settings, &mut out).await;
             }
-            Command::Schema(args) => return schema::run(args.command, &settings, &mut out).await,
-            Command::Backup(args) => return copy::backup::run(args, &settings, &mut out).await,
-            Command::Restore(args) => return copy::restore::run(args, &settings, &mut out).await,
+            Command::Schema(args) => return schema::run(args.command, settings, &mut out).await,
+            Command::Backup(args) => return copy::backup::run(args, settings, &mut out).await,
+            Command::Restore(args) => return copy::restore::run(args, settings, &mut out).await,
             // These read their files before they connect.
-            Command::Diff(args) => return apply::diff(args, &settings, out).await,
-            Command::Apply(args) => return apply::apply(args, &settings, out).await,
-            Command::Export(args) => return apply::export(args, &settings, out).await,
+            Command::Diff(args) => return apply::diff(args, settings, out).await,
+            Command::Apply(args) => return apply::apply(args, settings, out).await,
+            Command::Export(args) => return apply::export(args, settings, out).await,
             _ => {}
         }
         let mut client = settings.client()?;
         if let Command::Fault(_) = options.command {
             client = client.client_id(Fault::CLIENT_ID);
         }
-        let mut session = Session::start(&settings, client, out).await?;
+        let mut session = Session::start(settings, client, out).await?;
         let code = against_cluster(options.command, &mut session).await;
         session.out.flush()?;
         match code {

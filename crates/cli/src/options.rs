@@ -41,7 +41,7 @@ use crate::user::UserArgs;
 pub const GLOBAL_HEADING: &str = "Global options";
 
 pub const EXIT_CODES: &str = "  0  success
-  1  completed, but a problem was found:
+  1  completed, but the result is incomplete, or a problem was found:
      - by health, cluster health, doctor, security check, schema check, tier,
        transaction hanging or dump
      - records were refused, not acknowledged or not decoded
@@ -50,8 +50,8 @@ pub const EXIT_CODES: &str = "  0  success
      - a drain has left replicas, or a move was cancelled while the command waited
      - a backup is damaged, or a copy differs from its source or has skipped damage
      - a topic could not be promoted
-     - a table is incomplete or paused, or differs from its topic
-     - the cluster differs from the files, or a plan or an export is incomplete
+     - a table is paused, or differs from its topic
+     - the cluster differs from the files
   2  invalid arguments or input
   3  a specified resource does not exist
   4  a broker, registry or backup location is unreachable, or a request timed out

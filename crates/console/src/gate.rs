@@ -17,6 +17,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
+use ottla_admin::omissions;
 use ottla_admin::schemas::Registry;
 use ottla_client_sdk::Error;
 use ottla_transport::http_server::Encrypted;
@@ -147,7 +148,8 @@ pub(crate) async fn answer(
     let mut progress = Progress::default();
     let root = root_of(&gate.console.roots, request.uri().path());
     let (peer, base) = (peer.ip().to_canonical(), relative_base(root, request.uri().path()));
-    let answered = timeout(REQUEST_MAX, gate.admit(peer, root, &base, request, &mut progress)).await;
+    let admitted = timeout(REQUEST_MAX, Box::pin(gate.admit(peer, root, &base, request, &mut progress)));
+    let (answered, omissions) = omissions::collect(admitted).await;
     let answered = answered.unwrap_or_else(|_elapsed| {
         let text = "The cluster or the console is too busy. If you submitted a change, it may still have been applied.";
         Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, "Request timed out", text))
@@ -156,7 +158,7 @@ pub(crate) async fn answer(
     if let Some(page) = response.extensions_mut().remove::<Page>() {
         let session = progress.session.as_deref();
         let message = session.filter(|_| !is_of_script).and_then(|session| lock(&session.message).take());
-        let frame = Frame { console: &gate.console, base: &base, session, message };
+        let frame = Frame { console: &gate.console, base: &base, session, message, omissions };
         let headers = std::mem::take(response.headers_mut());
         response = (response.status(), headers, layout::around(&page, &frame)).into_response();
     }

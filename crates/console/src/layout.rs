@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
+use ottla_admin::omissions::Omissions;
 
 use crate::icons::Icon;
 use crate::page::{self, Page, Section, Tone};
@@ -57,6 +58,7 @@ pub(crate) struct Frame<'a> {
     /// Without one there is no navigation.
     pub session: Option<&'a Session>,
     pub message: Option<String>,
+    pub omissions: Omissions,
 }
 
 pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
@@ -95,8 +97,20 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
                         div role="status" { (page::notice(Tone::Ok, html! { (message) })) }
                     }
                     @if page.refresh_seconds.is_some() { div.notice.warn role="status" data-refresh-status hidden {} }
+                    (incomplete(&frame.omissions))
                     (page.body)
                 }
+            }
+        }
+    }
+}
+
+/// The element is always there, so that a refresh can fill it.
+fn incomplete(omissions: &Omissions) -> Markup {
+    html! {
+        div #omissions data-live role="status" hidden[omissions.is_empty()] {
+            @for text in omissions.texts() {
+                (page::notice(Tone::Warn, html! { strong { "Incomplete: " } (text) "." }))
             }
         }
     }
