@@ -14,139 +14,26 @@ import csv
 import json
 import re
 import shlex
-import shutil
 import subprocess
 import sys
 import threading
 import time
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
-from html import unescape
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import urlencode, urljoin, urlsplit
+from urllib.parse import urljoin, urlsplit
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from playwright.sync_api import Browser, ConsoleMessage, Dialog, Locator, Page, Request, expect, sync_playwright
+from playwright.sync_api import Locator, Page, expect
+
+from console_visitor import REBOUND, WAIT_S, Visitor, chromium, text_of, visit, visiting
 
 BROKER, OPEN, SECURED, COMMAND, READ_ONLY, REGISTRY, SECURED_REGISTRY, OTTLA = sys.argv[1:]
-WAIT_S = 60
 # Leaves an attribute and a template, and shows by the class `injected` if it became elements.
 SCRIPT = """"'></template><script class=injected>alert(1)</script><img class=injected src=x onerror=alert(2)>"""
-# As after DNS rebinding, this name leads to the console. No other name is looked up.
-REBOUND = "rebound.test"
-# These double the cost of a page: the address bar, which is made of web pages too, and new renderers.
-# The list replaces Playwright's, and so repeats those of its entries that matter here.
-FEATURES_OFF = """WebUIOmniboxPopup WebUIOmniboxAimPopup InitialWebUI RenderDocument SpareRendererForSitePerProcess
-    AimEnabled AvoidUnnecessaryBeforeUnloadCheckSync AvoidCorsURLLoaderRestartOnRedirect DestroyProfileOnBrowserClose
-    HttpsUpgrades HttpsFirstBalancedModeAutoEnable LensOverlay MediaRouter NetworkTimeServiceQuerying OptimizationHints
-    PaintHolding PreconnectToSearch ThirdPartyStoragePartitioning"""
-FLAGS = [
-    f"--host-resolver-rules=MAP {REBOUND} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-    "--no-proxy-server",
-    f"--disable-features={','.join(FEATURES_OFF.split())}",
-    "--disable-gpu",
-    "--disable-gpu-compositing",
-    "--disable-software-rasterizer",
-    "--force-prefers-reduced-motion",
-    "--disable-quic",
-]
-
-
-class Visitor:
-    """Somebody with cookies of their own, who notes errors of scripts, alerts, and requests to elsewhere."""
-
-    def __init__(self, browser: Browser, address: str) -> None:
-        self.address = address
-        self.base = urljoin(address, ".")
-        self.problems: list[str] = []
-        self.context = browser.new_context(color_scheme="light", reduced_motion="reduce", timezone_id="Europe/Berlin")
-        self.context.set_default_timeout(WAIT_S * 1000)
-        self.page = self.context.new_page()
-        self.page.on("console", self.logged)
-        self.page.on("dialog", self.asked)
-        self.page.on("pageerror", lambda error: self.problems.append(str(error)))
-        self.page.on("request", self.requested)
-        self.main = self.page.get_by_role("main")
-
-    def logged(self, message: ConsoleMessage) -> None:
-        # Chromium logs refused pages, too. The steps check their status.
-        if message.type == "error" and not re.search(r"status of 40[013]", message.text):
-            self.problems.append(f"{message.location['url']}: {message.text}")
-
-    def asked(self, dialog: Dialog) -> None:
-        if dialog.type != "confirm":
-            self.problems.append(f"a script ran: {dialog.message}")
-        dialog.accept()
-
-    def requested(self, request: Request) -> None:
-        if not request.url.startswith((self.base, "data:", "blob:")):
-            self.problems.append(f"a request to {request.url}")
-
-    def open(self, path: str, status: int = 200, **query: str) -> None:
-        url = urljoin(self.base, path) + (f"?{urlencode(query)}" if query else "")
-        response = self.page.goto(url)
-        assert response and response.status == status, f"{url}: {response and response.status}"
-
-    def fetch(self, path: str, status: int = 200, **query: str) -> str:
-        """The main part of a page, or a file, without the browser."""
-        response = self.context.request.get(urljoin(self.base, path) + (f"?{urlencode(query)}" if query else ""))
-        assert response.status == status, f"{response.url}: {response.status} {response.text()}"
-        return response.text().split("<main")[-1]
-
-    def post(self, path: str, status: int = 200, **fields: str) -> str:
-        """Sends a form without the browser, and returns the next page."""
-        token = re.findall(r'name="csrf" value="(.*?)"', self.fetch("topics/new"))[0]
-        response = self.context.request.post(urljoin(self.base, path), form={"csrf": token, **fields})
-        assert response.status == status, f"{response.url}: {response.status} {response.text()}"
-        return response.text()
-
-    def submit(self, button: str, **fields: str) -> None:
-        """Fills in the form that has this button, and waits for the next page."""
-        named = self.page.get_by_role("button", name=button, exact=True, include_hidden=True)
-        form = self.page.locator("form").filter(has=named)
-        for summary in self.page.locator("details:not([open])").filter(has=named).locator("summary").all():
-            summary.click()
-        for name, value in fields.items():
-            control = form.locator(f"[name={name}]")
-            # Unlike evaluate, count does not load Playwright's script into the page a second time.
-            if form.locator(f"select[name={name}]").count():
-                control.select_option(value)
-            else:
-                control.fill(value)
-        with self.page.expect_navigation():
-            named.click()
-
-    def follow(self, link: str) -> None:
-        with self.page.expect_navigation():
-            self.main.get_by_role("link", name=link, exact=True).first.click()
-
-    def log_in(self, user: str) -> None:
-        self.submit("Log in", user=user, password=f"{user}-secret")
-
-    def create_topic(self, name: str, settings: str = "") -> None:
-        self.post("topics/new", name=name, partitions="1", settings=settings)
-
-    def send(self, topic: str, **fields: str) -> None:
-        self.open("records/send", topic=topic)
-        self.submit("Send record", **fields)
-
-    def topic(self, name: str) -> Locator:
-        return self.main.get_by_role("link", name=name, exact=True)
-
-
-@contextmanager
-def visiting(browser: Browser, address: str) -> Iterator[Visitor]:
-    visitor = Visitor(browser, address)
-    try:
-        yield visitor
-    except Exception:
-        print(f"at {visitor.page.url}:\n{visitor.page.inner_text('body')}", visitor.problems, file=sys.stderr)
-        raise
-    visitor.context.close()
-    assert not visitor.problems, visitor.problems
 
 
 def produce(topic: str, key: str, value: bytes, header: str = "source") -> None:
@@ -165,10 +52,6 @@ def register(registry: str, subject: str, schema: str, kind: str = "AVRO") -> in
         answer = json.load(link.getresponse())
     assert "id" in answer, answer
     return int(answer["id"])
-
-
-def text_of(html: str) -> str:
-    return unescape(re.sub("<.*?>", "", html))
 
 
 @contextmanager
@@ -434,21 +317,70 @@ def records_are_shown_copied_and_exported(visitor: Visitor) -> None:
     visitor.page.set_viewport_size(viewport)
 
 
-def an_export_that_is_cut_says_so(visitor: Visitor) -> None:
+def an_export_is_whole_or_fails(visitor: Visitor) -> None:
     visitor.create_topic("clicks")
     producer = Producer({"bootstrap.servers": BROKER, "enable.idempotence": True})
-    numbers = [str(number) for number in range(10_001)]
-    for number in numbers:
-        producer.produce("clicks", number)
+    # Escapes make these values six times as large, so that the file exceeds one response.
+    values = [str(number) for number in range(10_001)] + [f"{number}{chr(1) * 100_000}" for number in range(32)]
+    for value in values:
+        producer.produce("clicks", value)
     assert producer.flush(WAIT_S) == 0
     visitor.open("records?topic=clicks&from=start")
     name, lines = exported(visitor, "Export JSON lines")
-    assert name == "clicks-records-incomplete.jsonl", name
-    expect(visitor.main).to_contain_text("The file is incomplete")
-    while "incomplete" in name:
-        name, more = exported(visitor, "Export the next part")
-        lines += more
-    assert [json.loads(line)["value"] for line in lines] == numbers
+    assert name == "clicks-records.jsonl" and [json.loads(line)["value"] for line in lines] == values, name
+    expect(visitor.main).to_contain_text("Exported 10,033 records.")
+    assert "without JavaScript" in visitor.fetch("records/export", 422, topic="clicks", format="jsonl")
+    last = {"from": "offset", "at": str(len(values) - 1)}
+    assert "a cell is too long" in visitor.fetch("records/export", 422, topic="clicks", format="csv", **last)
+
+
+def a_double_click_sends_one_record(visitor: Visitor) -> None:
+    visitor.create_topic("votes")
+    visitor.open("records/send", topic="votes")
+    visitor.main.locator("[name=value]").fill("yes")
+    form = visitor.main.locator("form[method=post]")
+    fields = form.evaluate("form => Object.fromEntries(new FormData(form))")
+    clicks = """form => {
+        const prevented = [];
+        addEventListener("submit", event => prevented.push(event.defaultPrevented));
+        for (const _ of [1, 2]) form.querySelector("button.primary").click();
+        return prevented;
+    }"""
+    with visitor.page.expect_navigation():
+        assert form.evaluate(clicks) == [False, True]
+    expect(visitor.main).to_contain_text("Sent the record")
+    # This is what a browser without JavaScript does.
+    assert "applied once" in visitor.post("records/send", 200, **fields)
+    assert offsets_of("votes", 0) == (0, 1)
+
+
+def blocked_and_stopped_groups_are_named(visitor: Visitor) -> None:
+    for topic in ["bookings", "receipts"]:
+        visitor.create_topic(topic)
+        produce(topic, "anna", b"first")
+    with consumer_of("printer") as consumer:
+        consumer.commit(offsets=[TopicPartition("receipts", 0, 1)], asynchronous=False)
+    assert "Stopped" not in visitor.fetch("groups", q="printer")
+    produce("receipts", "bob", b"second")
+    producer = Producer({"bootstrap.servers": BROKER, "transactional.id": "booker", "transaction.timeout.ms": 900_000})
+    producer.init_transactions(WAIT_S)
+    producer.begin_transaction()
+    producer.produce("bookings", b"open")
+    assert producer.flush(WAIT_S) == 0
+    with consumer_of("planner") as consumer:
+        consumer.commit(offsets=[TopicPartition("bookings", 0, 1)], asynchronous=False)
+        consumer.subscribe(["bookings"])
+        deadline = time.monotonic() + WAIT_S
+        while not consumer.assignment():
+            assert consumer.poll(0.05) is None and time.monotonic() < deadline
+        visitor.open("")
+        expect(visitor.main).to_contain_text("planner: blocked by an open transaction in bookings-0")
+        expect(visitor.main).to_contain_text("printer: stopped with 1 unread record")
+        visitor.open("groups")
+        for group, badges in [("planner", ["Blocked", "Stable"]), ("printer", ["Stopped", "Empty"])]:
+            row = visitor.main.get_by_role("row").filter(has_text=group)
+            expect(row.locator(".badge:not(.ok)")).to_have_text(badges)
+    producer.abort_transaction(WAIT_S)
 
 
 def a_compressed_record_is_sent_again(visitor: Visitor) -> None:
@@ -481,9 +413,15 @@ def records_of_transactions_are_marked(visitor: Visitor) -> None:
     other.abort_transaction(WAIT_S)
     write(other, "fifth")
     visitor.open("records", topic="transfers")
+    expect(visitor.main.locator(".record-value")).to_have_text(["second"])
+    assert [json.loads(line)["value"] for line in exported(visitor, "Export JSON lines")[1]] == ["second"]
+    aborted = {"topic": "transfers", "partition": "0", "offset": "0"}
+    assert "first" not in visitor.fetch("record", 200, **aborted)
+    assert "not committed" in visitor.post("record/send", 404, to="transfers", **aborted)
+    visitor.follow("Include uncommitted records")
     marked = ["Open transaction fifth", "Held back fourth", "Open transaction third", "second", "Aborted first"]
     expect(visitor.main.locator(".record-value")).to_have_text(marked)
-    assert "The transaction was aborted" in visitor.fetch("record", topic="transfers", partition="0", offset="0")
+    assert "The transaction was aborted" in visitor.fetch("record", 200, uncommitted="on", **aborted)
     # A group at offset 1, which is a marker, is stuck at the record after it.
     with consumer_of("teller") as consumer:
         consumer.commit(offsets=[TopicPartition("transfers", 0, 1)], asynchronous=False)
@@ -626,8 +564,8 @@ def a_filter_explains_why_it_finds_nothing(visitor: Visitor) -> None:
     visitor.follow("search for it as text")
     expect(visitor.main).to_contain_text(re.compile("Text search for.*40 matches"))
     expect(visitor.page.locator(".injected")).to_have_count(0)
-    assert re.search(r"Warnings.*address\.city.*may still exist", page("adress.city = 'Oslo'"))
-    assert re.search("Warnings.*40 .*compared", page("address.city > 5"))
+    assert re.search(r"Incomplete.*address\.city.*may still exist", page("adress.city = 'Oslo'"))
+    assert re.search("Incomplete.*40 .*compared", page("address.city > 5"))
     assert "Text search for city:Oslo" in page("city:Oslo")
 
     visitor.open("records/tail", topic="people", filter="adress = 'Oslo'")
@@ -664,7 +602,7 @@ def columns_apply_to_pages_exports_and_the_tail(visitor: Visitor) -> None:
         producer.produce("invoices", invoice_change(n, "PAID"), timestamp=start_ms + n * 60_000)
     assert producer.flush(WAIT_S) == 0
     assert "1 match after" in visitor.fetch("records", topic="invoices", filter="69.50")
-    assert re.search(r"Warnings.*\w\.status", visitor.fetch("records", topic="invoices", filter="status = 'PAID'"))
+    assert re.search(r"Incomplete.*\w\.status", visitor.fetch("records", topic="invoices", filter="status = 'PAID'"))
     rows = main.locator(".record-list tbody tr")
     cells = rows.first.locator(".record-field")
     visitor.open("records", topic="invoices")
@@ -704,9 +642,6 @@ def columns_apply_to_pages_exports_and_the_tail(visitor: Visitor) -> None:
     expect(main.locator(".record-field")).to_have_text(["101.50", "2025-01-31", "=1+1"])
 
     visitor.follow("Records")
-    expect(main.locator(".notice")).to_contain_text("out of order")
-    assert exported(visitor, "Export CSV")[0] == "invoices-records-incomplete.csv"
-    visitor.follow("Search by exact timestamps")
     expect(cells.first).to_have_text("101.50")
     name, lines = exported(visitor, "Export JSON lines")
     assert (name, len(lines)) == ("invoices-records.jsonl", 53), (name, lines)
@@ -809,11 +744,12 @@ def decoded_records_are_found_exported_and_copied(visitor: Visitor) -> None:
         assert reason in visitor.fetch("record", topic="routes", partition="0", offset=offset)
     for query in [{"search": '"minutes": 42'}, {"filter": "minutes = 42"}]:
         page = text_of(visitor.fetch("records", 200, topic="routes", **query))
-        assert "1 match after" in page and re.search(r"is incomplete: 2 [\w ]*could not be decoded", page), page
+        assert "1 match after" in page and re.search(r"Incomplete: 2 [\w ]*could not be decoded", page), page
     filtered = visitor.fetch("records", topic="routes", where="minutes>41", value_as="hex")
     assert "1 match after" in filtered and "could not be decoded" in filtered, filtered
     visitor.open("records", topic="routes", where="minutes>41")
-    assert exported(visitor, "Export JSON lines")[0] == "routes-records-incomplete.jsonl"
+    visitor.main.get_by_role("link", name="Export JSON lines").click()
+    expect(visitor.main.locator("[data-export-status]")).to_contain_text(re.compile("Nothing was exported.*decoded"))
     assert "08 2a" in visitor.fetch("records", topic="routes", value_as="hex")
     assert '{""minutes"":42}' in visitor.fetch("records/export", topic="routes", format="csv")
     value, decoded, headers = last()
@@ -978,6 +914,28 @@ def the_admin_gives_rights(visitor: Visitor) -> None:
     expect(visitor.main.get_by_role("row").filter(has_text="User:alice")).to_contain_text("news")
 
 
+def browsing_causes_no_errors(visitor: Visitor) -> None:
+    """The visitor is the admin. Alice may read one topic, and only describe another."""
+    paths = ["", "brokers", "broker?id=1", "topics", "schemas", "groups", "clients", "transactions", "errors", "users"]
+    paths += ["rights", "quotas", "audit"]
+    for name in ["news", "notes"]:
+        paths += [f"{page}?topic={name}" for page in ["records", "records/tail", "records/send"]]
+        paths += [f"topic{page}?name={name}" for page in ["", "/consumers", "/why", "/settings", "/purge"]]
+    visitor.create_topic("notes")
+    acl = {"principal": "User:alice", "operation": "DESCRIBE", "resource_type": "TOPIC", "resource": "notes"}
+    visitor.open("rights")
+    visitor.submit("Add ACL", **acl)
+    assert visitor.context.browser
+    with visiting(visitor.context.browser, visitor.address) as alice:
+        alice.open("")
+        alice.log_in("alice")
+        for path in paths:
+            alice.fetch(path)
+            assert "Incomplete" not in visitor.fetch(path), path
+            errors = visitor.fetch("errors", q="ottla-console")
+            assert "data-error" not in errors, (path, text_of(errors))
+
+
 def the_audit_trail_shows_an_acl_for_a_group(visitor: Visitor) -> None:
     visitor.open("rights")
     visitor.submit("Add ACL", principal="Group:<i>ops", operation="READ", resource_type="TOPIC", resource="reports")
@@ -1008,11 +966,11 @@ def a_user_has_only_their_rights(visitor: Visitor) -> None:
     assert ">news<" in topics and "salaries" not in topics
     assert "the first of" not in visitor.fetch("records", 403, topic="salaries")
     rights = visitor.fetch("rights")
-    assert "CLUSTER_AUTHORIZATION_FAILED" in rights and "<table" not in rights, rights
+    assert "requires the Describe permission" in rights and "<table" not in rights, rights
     audit = visitor.fetch("audit")
     assert "requires the Read permission" in audit and "salaries" not in audit, audit
-    for refused in [rights, audit, visitor.post("topics/new", 403, name="mine", partitions="1")]:
-        assert re.search(r"\(\w+ requires the \w+ permission on the", refused), refused
+    refused = visitor.post("topics/new", 403, name="mine", partitions="1")
+    assert re.search(r"\(\w+ requires the \w+ permission on the", refused), refused
     assert "salaries" not in visitor.fetch("schemas")
     clients = visitor.fetch("clients", window="1h")
     assert "clients are not shown" in clients and "as admin" not in clients, clients
@@ -1089,7 +1047,9 @@ VISITS = [
             names_cannot_reverse_a_page,
             a_compressed_record_is_sent_again,
             records_are_shown_copied_and_exported,
-            an_export_that_is_cut_says_so,
+            an_export_is_whole_or_fails,
+            a_double_click_sends_one_record,
+            blocked_and_stopped_groups_are_named,
             records_of_transactions_are_marked,
             records_are_sent_and_shown_by_their_schema,
             decoded_records_are_found_exported_and_copied,
@@ -1097,7 +1057,7 @@ VISITS = [
             a_share_group_shows_its_dead_letters,
         ],
     ),
-    (SECURED, [the_admin_gives_rights, the_audit_trail_shows_an_acl_for_a_group]),
+    (SECURED, [the_admin_gives_rights, browsing_causes_no_errors, the_audit_trail_shows_an_acl_for_a_group]),
     (SECURED, AS_ALICE),
     (COMMAND, [the_command_needs_its_token]),
     (READ_ONLY, [read_only_changes_nothing]),
@@ -1105,25 +1065,13 @@ VISITS = [
 BEHIND_A_PROXY = [(OPEN, [a_tail_leads_to_its_records]), (SECURED, AS_ALICE)]
 
 
-def visit(browser: Browser, address: str, steps: Sequence[Callable[[Visitor], None]], remark: str = "") -> None:
-    with visiting(browser, address) as visitor:
-        for step in steps:
-            print(step.__name__, remark, flush=True)
-            step(visitor)
-
-
 def main() -> None:
-    chromium = shutil.which("chromium")
-    assert chromium, "chromium is missing: make setup"
-    expect.set_options(timeout=WAIT_S * 1000)
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=chromium, args=FLAGS)
+    with chromium() as browser:
         for address, steps in VISITS:
             visit(browser, address, steps)
         for address, steps in BEHIND_A_PROXY:
             with proxy(address) as proxied:
                 visit(browser, proxied, steps, "behind a proxy")
-        browser.close()
     print("all checks hold")
 
 

@@ -19,6 +19,7 @@ pub mod disks;
 pub mod error;
 pub mod filter;
 pub mod growth;
+pub mod halted;
 pub mod health;
 pub mod history;
 pub mod lag;

@@ -7,6 +7,10 @@ const TAIL_PAUSE_MS = 250;
 // The script waits, and not the server, where a waiting request would take the turn of another.
 const QUIET_TAIL_PAUSE_MS = 500;
 const RETRY_PAUSE_MS = 3000;
+/** A refresh that takes longer is reported. */
+const SLOW_REFRESH_MS = 5000;
+/** A form can be sent again after this time, which is longer than the console works on a request. */
+const SUBMISSION_MAX_MS = 30000;
 
 /** @param {number} ms */
 function pause(ms) {
@@ -66,36 +70,65 @@ function isInUse(element) {
 }
 
 /**
- * Keeps the elements with `data-live` current.
+ * Replaces the elements with `data-live` by those of a newer page. Returns false if one is in use, and stays outdated.
+ * @param {Document} loaded
+ */
+function update(loaded) {
+  let isCurrent = true;
+  for (const old of document.querySelectorAll("[data-live][id]")) {
+    const current = loaded.getElementById(old.id);
+    if (!current || current.isEqualNode(old)) continue;
+    // A notice about the page is never withheld.
+    if (old.role !== "status" && isInUse(old)) isCurrent = false;
+    else old.replaceWith(current);
+  }
+  return isCurrent;
+}
+
+/**
+ * Says why the page may not show the present state; an empty text says that it does.
+ * @param {string} text
+ */
+function tellOutdated(text, canResume = false) {
+  const status = document.querySelector("[data-refresh-status]");
+  const label = status?.querySelector("span");
+  if (label && label.textContent !== text) label.textContent = text;
+  status?.querySelector("[data-resume]")?.toggleAttribute("hidden", !canResume);
+  status?.toggleAttribute("hidden", text === "");
+}
+
+function resume() {
+  getSelection()?.removeAllRanges();
+  if (document.activeElement instanceof HTMLElement) document.activeElement.blur();
+  tellOutdated("Updating…");
+}
+
+/**
+ * Keeps the elements with `data-live` current, or says that they are not.
  * @param {number} seconds
  */
 async function refresh(seconds) {
-  const status = document.querySelector("[data-refresh-status]");
   for (;;) {
     await pause(seconds * 1000);
     if (document.hidden) continue;
-    let problem = "";
+    const slow = setTimeout(tellOutdated, SLOW_REFRESH_MS, "This page may be out of date. The cluster is slow to respond.");
     try {
       const address = location.href;
       const loaded = await load(address, "timer");
       // The visitor has changed the search meanwhile.
       if (address !== location.href) continue;
-      for (const old of document.querySelectorAll("[data-live][id]")) {
-        const current = loaded.getElementById(old.id);
-        if (current && !isInUse(old) && !current.isEqualNode(old)) old.replaceWith(current);
-      }
+      if (update(loaded)) tellOutdated("");
+      else tellOutdated("Updates are paused while text is selected or a link or button has the focus.", true);
     } catch (error) {
-      problem = `This page is out of date. ${textOf(error)}`;
-    }
-    if (status && status.textContent !== problem) {
-      status.textContent = problem;
-      status.toggleAttribute("hidden", problem === "");
+      tellOutdated(`This page is out of date. ${textOf(error)}`);
+    } finally {
+      clearTimeout(slow);
     }
   }
 }
 
 /**
- * Puts new records on top of the list. Each answer is a template with rows and the address of the next.
+ * Puts new records on top of the list. Each answer has a template with rows and the address of the next.
  * @param {HTMLElement} list
  */
 async function tail(list) {
@@ -117,8 +150,10 @@ async function tail(list) {
   tell("Live");
   for (; ; await pause(TAIL_PAUSE_MS)) {
     if (isPaused || document.hidden) continue;
+    const slow = setTimeout(() => isPaused || tell("Waiting for the cluster"), SLOW_REFRESH_MS);
     try {
-      const loaded = await load(address, "timer");
+      const loaded = await load(address, "timer").finally(() => clearTimeout(slow));
+      update(loaded);
       const answer = loaded.querySelector("template");
       // After a pause the same records are fetched again.
       if (isPaused || !answer) continue;
@@ -214,6 +249,7 @@ async function copy(button) {
 document.addEventListener("click", ({ target }) => {
   const button = target instanceof Element ? target.closest("button") : null;
   if (button?.matches("[data-theme-toggle]")) switchTheme();
+  if (button?.matches("[data-resume]")) resume();
   if (button?.matches("[data-back]")) history.back();
   if (button?.matches("[data-copy]")) void copy(button);
 });
@@ -228,9 +264,19 @@ document.addEventListener("input", ({ target }) => {
   if (id) document.getElementById(id)?.replaceChildren();
 });
 
+// A change is sent once. Its button is not disabled, because the form would then lack the button's name and value.
 document.addEventListener("submit", (event) => {
-  const question = event.target instanceof Element ? event.target.getAttribute("data-confirm") : null;
-  if (question !== null && !confirm(question)) event.preventDefault();
+  const form = event.target;
+  if (!(form instanceof HTMLFormElement) || form.getAttribute("method") !== "post") return;
+  const question = form.getAttribute("data-confirm");
+  if (form.hasAttribute("aria-busy") || (question !== null && !confirm(question))) return event.preventDefault();
+  form.setAttribute("aria-busy", "true");
+  setTimeout(() => form.removeAttribute("aria-busy"), SUBMISSION_MAX_MS);
+});
+
+// The Back button may restore a page as it was left.
+addEventListener("pageshow", ({ persisted }) => {
+  if (persisted) for (const form of document.querySelectorAll("form[aria-busy]")) form.removeAttribute("aria-busy");
 });
 
 document.addEventListener("keydown", (event) => {

@@ -1,42 +1,50 @@
-// Lists of records: saves an export and says whether it is complete, expands a row in place, and closes menus.
+// Lists of records: saves an export, expands a row in place, and closes menus.
 "use strict";
 
 /** How long the browser gets to save a file from memory. */
 const SAVE_MAX_MS = 60000;
+const EXPORT_BYTES_MAX = 1 << 30;
 
 /**
+ * Fetches the parts of an export, newest first, and saves the file only once it has all of them.
  * @param {string} address
  * @param {Element} status
  */
 async function exportRecords(address, status) {
   status.className = "notice info";
   status.textContent = "Exporting…";
+  status.setAttribute("aria-busy", "true");
   status.removeAttribute("hidden");
   try {
-    const response = await request(address, "visitor");
-    if (!response.ok) {
-      const page = new DOMParser().parseFromString(await response.text(), "text/html");
-      throw new Error(failureOf(page) ?? response.statusText);
-    }
-    const file = document.createElement("a");
-    file.download = /filename="(.*)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1] ?? "records";
-    file.href = URL.createObjectURL(await response.blob());
+    const [next, file] = [new URL(address), document.createElement("a")];
+    next.searchParams.set("parts", "on");
+    /** @type {Blob[]} */
+    const parts = [];
+    let [count, bytes] = [0, 0];
+    do {
+      const response = await request(next.href, "visitor");
+      if (!response.ok) {
+        const page = new DOMParser().parseFromString(await response.text(), "text/html");
+        throw new Error(failureOf(page) ?? response.statusText);
+      }
+      const part = await response.blob();
+      parts.unshift(part);
+      [count, bytes] = [count + Number(response.headers.get("Ottla-Records")), bytes + part.size];
+      if (bytes > EXPORT_BYTES_MAX) throw new Error("Nothing was exported: the file exceeds 1 GiB. Use ottla consume.");
+      file.download = /filename="(.*)"/.exec(response.headers.get("Content-Disposition") ?? "")?.[1] ?? "records";
+      next.searchParams.set("cursor", response.headers.get("Ottla-Cursor") ?? "");
+      status.textContent = `Exporting… ${count.toLocaleString("en")} records so far. Leave the page to cancel.`;
+    } while (next.searchParams.get("cursor"));
+    file.href = URL.createObjectURL(new Blob(parts));
     file.click();
     setTimeout(() => URL.revokeObjectURL(file.href), SAVE_MAX_MS);
-
-    const cursor = response.headers.get("Ottla-Cursor");
-    status.className = /-incomplete\.\w+$/.test(file.download) ? "notice warn" : "notice ok";
-    status.textContent = response.headers.get("Ottla-Summary");
-    if (cursor) {
-      const next = new URL(address);
-      next.searchParams.set("cursor", cursor);
-      const link = Object.assign(document.createElement("a"), { href: next.href, textContent: "Export the next part" });
-      link.toggleAttribute("data-export");
-      status.append(link);
-    }
+    status.className = "notice ok";
+    status.textContent = `Exported ${count.toLocaleString("en")} ${count === 1 ? "record" : "records"}.`;
   } catch (error) {
     status.className = "notice bad";
     status.textContent = textOf(error);
+  } finally {
+    status.removeAttribute("aria-busy");
   }
 }
 
@@ -45,7 +53,7 @@ document.addEventListener("click", (event) => {
   const status = document.querySelector("[data-export-status]");
   if (!(link instanceof HTMLAnchorElement && status)) return;
   event.preventDefault();
-  void exportRecords(link.href, status);
+  if (!status.hasAttribute("aria-busy")) void exportRecords(link.href, status);
 });
 
 /**

@@ -8,19 +8,56 @@ mod users;
 use axum::Router;
 use axum::routing::{get, post};
 use maud::{Markup, html};
+use ottla_admin::audit::{SETTING, TOPIC};
+use ottla_client_sdk::Operation;
 
-use crate::page;
+use crate::page::{self, Failure, Page, Section};
+use crate::permissions::Target;
 use crate::visit::{Fields, Visit};
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/users", get(users::list).post(users::save))
+        .route("/users", get(list_users).post(users::save))
         .route("/users/delete", post(users::delete))
-        .route("/rights", get(rights::list).post(rights::add))
+        .route("/rights", get(list_acls).post(rights::add))
         .route("/rights/delete", post(rights::delete))
-        .route("/quotas", get(quotas::list).post(quotas::set))
+        .route("/quotas", get(list_quotas).post(quotas::set))
         .route("/quotas/delete", post(quotas::delete))
-        .route("/audit", get(audit::list))
+        .route("/audit", get(list_events))
+}
+
+async fn list_users(visit: Visit) -> Page {
+    match visit.require("Listing users", Operation::Describe, Target::Cluster).await {
+        Ok(()) => users::list(visit).await,
+        Err(failure) => Page::new(Section::Users, "Users", failure.notice()),
+    }
+}
+
+async fn list_acls(visit: Visit) -> Page {
+    match visit.require("Listing ACLs", Operation::Describe, Target::Cluster).await {
+        Ok(()) => rights::list(visit).await,
+        Err(failure) => Page::new(Section::Rights, "ACLs", failure.notice()),
+    }
+}
+
+async fn list_quotas(visit: Visit) -> Page {
+    match visit.require("Listing quotas", Operation::DescribeConfigs, Target::Cluster).await {
+        Ok(()) => quotas::list(visit).await,
+        Err(failure) => Page::new(Section::Quotas, "Quotas", failure.notice()),
+    }
+}
+
+async fn list_events(visit: Visit) -> Result<Page, Failure> {
+    // Asking for a topic that is missing or hidden would be recorded as an error.
+    let is_listed = visit.admin().list_topics().await?.iter().any(|topic| topic.name == TOPIC);
+    if is_listed && visit.may(Operation::Read, Target::Topic(TOPIC)).await {
+        return Ok(audit::list(visit).await);
+    }
+    let hint = format!(
+        "Ottla brokers create the topic {TOPIC} when they run with {SETTING}=true. Reading it requires the Read permission on that topic."
+    );
+    let body = page::empty("This cluster has no audit topic, or you may not read it", &hint);
+    Ok(Page::new(Section::Audit, "Audit trail", page::card("", body)))
 }
 
 /// A form that folds open.

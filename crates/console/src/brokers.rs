@@ -10,6 +10,7 @@ use axum::routing::{get, post};
 use maud::{Markup, html};
 use ottla_admin::brokers::{self, Load};
 use ottla_admin::lookups::PATIENCE;
+use ottla_admin::omissions;
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{Admin, Broker, BrokerCondition, Error, LogDirectory};
 use tokio::time::timeout;
@@ -27,25 +28,26 @@ pub(crate) fn routes() -> Router {
 }
 
 async fn list(visit: Visit) -> Result<Page, Failure> {
-    let admin = visit.admin();
-    let (brokers, directories) = Brokers::look_up(&admin).await?;
+    let (brokers, directories) = Brokers::look_up(&visit).await?;
     let body = html! { (brokers.degradations(None)) (page::card("", brokers.table(&visit))) (directories.err().unwrap_or_default()) };
     Ok(Page::new(Section::Brokers, "Brokers", body))
 }
 
-/// The log directories of all brokers, or a notice of why they are unknown.
+/// The log directories of all brokers, or the notice of the error.
 pub(crate) async fn directories(admin: &Admin) -> Result<Vec<LogDirectory>, Markup> {
     match timeout(PATIENCE, admin.describe_log_directories()).await {
         Ok(described) => described.map_err(|error| page::error(&error)),
-        Err(_elapsed) => Err(page::notice(
-            Tone::Warn,
-            html! { "Log sizes are unavailable because a broker did not respond in time." },
-        )),
+        Err(_elapsed) => {
+            omissions::report("log sizes are unknown, because a broker did not respond in time");
+            Err(Markup::default())
+        }
     }
 }
 
 pub(crate) struct Brokers {
     pub online: Vec<Broker>,
+    /// Those among `online` that do not respond.
+    pub silent: Vec<i32>,
     pub offline: Vec<Broker>,
     pub conditions: Vec<BrokerCondition>,
     pub controller: Option<i32>,
@@ -53,18 +55,23 @@ pub(crate) struct Brokers {
 }
 
 impl Brokers {
-    async fn look_up(admin: &Admin) -> Result<(Brokers, Result<Vec<LogDirectory>, Markup>), Error> {
+    async fn look_up(visit: &Visit) -> Result<(Brokers, Result<Vec<LogDirectory>, Markup>), Error> {
+        let (any, state) = (visit.admin(), visit.cluster_state().await);
+        let admin = state.metadata_source(&any);
         let cluster = admin.describe_cluster().await?;
         let (topics, offline, conditions, controller, directories) = tokio::join!(
             admin.list_topics(),
             brokers::offline(admin, &cluster),
             brokers::conditions(admin),
             brokers::controller(admin, &cluster, PATIENCE),
-            directories(admin),
+            directories(&any),
         );
-        let loads = brokers::loads(&topics?, directories.as_deref().unwrap_or_default());
+        let mut topics = topics?;
+        topics.iter_mut().for_each(|topic| state.correct(topic));
+        let silent = state.unreachable.iter().map(|broker| broker.id).collect();
+        let loads = brokers::loads(&topics, directories.as_deref().unwrap_or_default());
         Ok((
-            Brokers { online: cluster.brokers, offline: offline?, conditions, controller, loads },
+            Brokers { online: cluster.brokers, silent, offline: offline?, conditions, controller, loads },
             directories,
         ))
     }
@@ -74,7 +81,7 @@ impl Brokers {
     }
 
     fn is_online(&self, id: i32) -> bool {
-        self.online.iter().any(|broker| broker.id == id)
+        self.online.iter().any(|broker| broker.id == id) && !self.silent.contains(&id)
     }
 
     fn load(&self, id: i32) -> Load {
@@ -83,7 +90,9 @@ impl Brokers {
 
     fn state(&self, id: i32) -> Markup {
         html! {
-            @if self.is_online(id) { (page::badge(Tone::Ok, "online")) } @else { (page::badge(Tone::Bad, "offline")) }
+            @if self.is_online(id) { (page::badge(Tone::Ok, "online")) }
+            @else if self.silent.contains(&id) { (page::badge(Tone::Bad, "not responding")) }
+            @else { (page::badge(Tone::Bad, "offline")) }
             @if self.controller == Some(id) { " " (page::badge(Tone::Info, "controller")) }
             @if let Some(condition) = self.conditions.iter().find(|it| it.broker == id) {
                 @if condition.is_cordoned { " " (page::badge(Tone::Info, "cordoned")) }

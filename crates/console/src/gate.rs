@@ -25,6 +25,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower_service::Service as _;
 
+use crate::cluster_state::ClusterState;
 use crate::cookies::Cookies;
 use crate::guard::{self, Policy, Rejection, Route};
 use crate::layout::{self, Frame};
@@ -34,7 +35,7 @@ use crate::sessions::{
     AUTHENTICATION_AGE_MAX, Connected, Origin, Session, Sessions, digest, is_same_secret, lock,
 };
 use crate::visit::{Fields, Visit};
-use crate::{Admission, Console, legible, refusal};
+use crate::{Admission, Console, legible, refusal, submissions};
 
 pub(crate) const CLIENT_ID: &str = "ottla-console";
 /// Room for a record of 1 MiB of which every byte is escaped.
@@ -99,6 +100,7 @@ impl Gate {
 #[derive(Default)]
 struct Progress {
     session: Option<Arc<Session>>,
+    cluster: Option<Arc<ClusterState>>,
     /// The values of `Set-Cookie`.
     cookies: Vec<String>,
 }
@@ -132,6 +134,10 @@ impl Arrival<'_> {
         self.headers.get("x-requested-with").is_none_or(|cause| cause == "visitor")
     }
 
+    fn is_logout(&self) -> bool {
+        self.changes && self.path == "/logout"
+    }
+
     /// Whether the browser will show the response as a page.
     fn is_navigation(&self) -> bool {
         !self.headers.contains_key("x-requested-with")
@@ -158,7 +164,8 @@ pub(crate) async fn answer(
     if let Some(page) = response.extensions_mut().remove::<Page>() {
         let session = progress.session.as_deref();
         let message = session.filter(|_| !is_of_script).and_then(|session| lock(&session.message).take());
-        let frame = Frame { console: &gate.console, base: &base, session, message, omissions };
+        let cluster = progress.cluster.as_deref().filter(|_| session.is_some());
+        let frame = Frame { console: &gate.console, base: &base, session, message, cluster, omissions };
         let headers = std::mem::take(response.headers_mut());
         response = (response.status(), headers, layout::around(&page, &frame)).into_response();
     }
@@ -219,18 +226,19 @@ impl Gate {
         };
         progress.session = Some(session.clone());
 
-        let logs_out = changes && path == "/logout";
-        if changes && *read_only && !logs_out {
+        if arrival.is_logout() {
+            return self.log_out(&session, &arrival, body, progress).await;
+        }
+        if changes && *read_only {
             return Err(Failure::forbidden("This console is read-only."));
         }
         // Before the turn, so that a slow identity provider does not delay other visitors.
         if let Origin::SignOn(grant) = &session.origin
-            && !logs_out
             && grant.access_token().await?.is_none()
         {
             return self.expel(&session, &arrival, progress);
         }
-        let turn = self.working.acquire().await.expect("it is never closed");
+        let _turn = self.working.acquire().await.expect("it is never closed");
         let form = if changes { read_form(body, BODY_BYTES_MAX).await? } else { Fields::default() };
         if changes && !is_same_secret(&session.form_token, form.text("csrf")) {
             return Err(stale_form());
@@ -238,14 +246,10 @@ impl Gate {
         if form.get("password").is_some() && !route.is_private {
             return Err(Rejection::not_private(peer).into());
         }
-        if logs_out {
-            drop(turn);
-            return Ok(self.log_out(&session, &arrival, progress).await);
-        }
 
         // Every change authenticates again: otherwise a deleted user would have time to recreate the account.
         let age_max = if changes { Duration::ZERO } else { AUTHENTICATION_AGE_MAX };
-        let Some(Connected { client, decoder, .. }) = self.connect(&session, age_max).await? else {
+        let Some(Connected { client, decoder, state, .. }) = self.connect(&session, age_max).await? else {
             return self.expel(&session, &arrival, progress);
         };
         let registry = Registry::new(&client, self.console.registry.as_ref());
@@ -253,6 +257,7 @@ impl Gate {
             client,
             registry,
             decoder,
+            state,
             query: arrival.query.clone(),
             form,
             read_only: *read_only,
@@ -262,7 +267,13 @@ impl Gate {
             session,
             refusal: None,
         };
-        let mut response = self.page(head.method.clone(), visit.clone()).await?;
+        let page = self.page(head.method.clone(), visit.clone());
+        let mut response = if changes {
+            submissions::once(&visit, page).await?
+        } else {
+            let check = async { progress.cluster = Some(visit.cluster_state().await) };
+            tokio::join!(page, check).0?
+        };
         let Some(failure) = response.extensions_mut().remove::<Failure>() else { return Ok(response) };
         // Brokers close the connections of a deleted user, and refuse the client's next login.
         if !changes

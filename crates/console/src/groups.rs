@@ -2,6 +2,7 @@
 
 mod charts;
 mod detail;
+mod marks;
 mod progress;
 mod reset;
 mod stuck;
@@ -15,7 +16,7 @@ use ottla_admin::lookups::{Lookups, PATIENCE};
 use ottla_admin::units::count_text;
 use ottla_client_sdk::{GroupListing, GroupType};
 
-pub(crate) use self::stuck::Stuck;
+pub(crate) use self::marks::Marks;
 use crate::format;
 use crate::listing::Listing;
 use crate::page::{Failure, Page, Section};
@@ -36,12 +37,12 @@ pub(crate) fn routes() -> Router {
 
 async fn list(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
-    let (groups, stuck) = tokio::join!(admin.list_groups(), Stuck::ask(&admin));
+    let (groups, marks) = tokio::join!(admin.list_groups(), Marks::ask(&admin));
     let groups = live_first(groups?);
     let table = Table::new(&visit, ["Group", "State", "Type", "Topics", "#Members", "#Lag"])
         .minor(&["Type", "Topics", "#Members"]);
     let mut listing =
-        Listing::new(table, groups.iter().collect(), |group| format!("{} {}", group.id, stuck.words(group)));
+        Listing::new(table, groups.iter().collect(), |group| format!("{} {}", group.id, marks.words(group)));
     let mut lookups = Lookups::partial(&admin, PATIENCE);
     let of_all = match listing.needs(&["Topics", "#Members", "#Lag"], LOOKED_UP_MAX) {
         Some(groups) => Some(lag::of_groups(&mut lookups, groups).await?),
@@ -51,7 +52,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
         let known = of_all.as_ref().and_then(|listed| listed.get(&group.id));
         [
             group.id.as_str().into(),
-            stuck.key(group),
+            marks.key(group),
             type_name(group.group_type, &group.protocol_type).into(),
             known.and_then(|known| Some(known.partitions.first()?.place.topic.as_str())).into(),
             known.map(|known| known.members).into(),
@@ -68,7 +69,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
             @let partitions = known.map_or(&[][..], |known| &known.partitions[..]);
             tr {
                 td { (visit.group_link(&group.id)) }
-                (stuck.cell(group))
+                (marks.cell(group))
                 td.minor { (type_name(group.group_type, &group.protocol_type)) }
                 td.minor { (topic_links(&visit, partitions)) }
                 td.num.minor { @if let Some(known) = known { (known.members) } @else { (format::UNKNOWN) } }
@@ -80,7 +81,7 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
     let hint = "A group appears when a consumer joins it. If your group is missing, search for its name.";
     let body = html! {
         (listing.render("groups", hint, rows))
-        (stuck.gap())
+        (marks.gap())
         p.muted #missing data-filtered {
             @if !search.is_empty() && groups.iter().all(|group| group.id != search) {
                 "A consumer that fails before joining does not create a group. "

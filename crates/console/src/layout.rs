@@ -8,9 +8,11 @@ use axum::response::{IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 use ottla_admin::omissions::Omissions;
 
+use crate::cluster_state::ClusterState;
 use crate::icons::Icon;
 use crate::page::{self, Page, Section, Tone};
 use crate::sessions::{Origin, Session, lock};
+use crate::why::with_code;
 use crate::{Admission, Console};
 
 /// Path, type and text.
@@ -58,6 +60,7 @@ pub(crate) struct Frame<'a> {
     /// Without one there is no navigation.
     pub session: Option<&'a Session>,
     pub message: Option<String>,
+    pub cluster: Option<&'a ClusterState>,
     pub omissions: Omissions,
 }
 
@@ -96,7 +99,8 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
                     @if let Some(message) = &frame.message {
                         div role="status" { (page::notice(Tone::Ok, html! { (message) })) }
                     }
-                    @if page.refresh_seconds.is_some() { div.notice.warn role="status" data-refresh-status hidden {} }
+                    @if page.refresh_seconds.is_some() { (refresh_status()) }
+                    (cluster_state(page, frame.cluster))
                     (incomplete(&frame.omissions))
                     (page.body)
                 }
@@ -105,12 +109,29 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
     }
 }
 
+/// The script fills it whenever the page may not show the present state.
+fn refresh_status() -> Markup {
+    html! {
+        div.notice.warn role="status" data-refresh-status hidden {
+            (Icon::Alert) span {} button.small type="button" data-resume { "Resume" }
+        }
+    }
+}
+
+/// The overview has its own account of the cluster's health.
+fn cluster_state(page: &Page, state: Option<&ClusterState>) -> Markup {
+    let state = state.filter(|state| state.is_doubtful() && page.section != Some(Section::Overview));
+    html! {
+        div #cluster-state data-live role="status" hidden[state.is_none()] { @if let Some(state) = state { (state.notice()) } }
+    }
+}
+
 /// The element is always there, so that a refresh can fill it.
 fn incomplete(omissions: &Omissions) -> Markup {
     html! {
-        div #omissions data-live role="status" hidden[omissions.is_empty()] {
+        div.stack #omissions data-live role="status" hidden[omissions.is_empty()] {
             @for text in omissions.texts() {
-                (page::notice(Tone::Warn, html! { strong { "Incomplete: " } (text) "." }))
+                (page::notice(Tone::Warn, html! { strong { "Incomplete: " } (with_code(text)) "." }))
             }
         }
     }

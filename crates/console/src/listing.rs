@@ -1,9 +1,10 @@
 //! Lists that are searched, sorted and shown page by page.
 
 use maud::{Markup, html};
+use ottla_admin::omissions;
 use ottla_admin::units::count_text;
 
-use crate::page::{self, Paging, Tone};
+use crate::page::{self, Paging};
 use crate::table::{Key, Table};
 use crate::visit::Visit;
 
@@ -60,6 +61,13 @@ impl<'a, T, const N: usize> Listing<'a, T, N> {
     }
 
     pub fn results(&self, what: &str, hint: &str, rows: Markup) -> Markup {
+        if let Some(most) = self.sorted_max {
+            omissions::report(format!(
+                "only the first {} of {} {what} are sorted by this column; search to narrow the list",
+                count_text(most as i64),
+                count_text(self.found.len() as i64)
+            ));
+        }
         let content = if self.is_empty {
             page::empty(&format!("No {what}"), hint)
         } else if self.found.is_empty() {
@@ -69,11 +77,6 @@ impl<'a, T, const N: usize> Listing<'a, T, N> {
         };
         html! {
             div.stack #found data-filtered {
-                @if let Some(most) = self.sorted_max {
-                    (page::notice(Tone::Warn, html! {
-                        "Only the first " (count_text(most as i64)) " of " (count_text(self.found.len() as i64)) " " (what) " are sorted by this column. Search to narrow the list."
-                    }))
-                }
                 (page::card("", content))
                 (self.paging.links(self.table.visit))
             }

@@ -15,15 +15,17 @@ use ottla_admin::brokers::loads;
 use ottla_admin::health::{Health, Survey};
 use ottla_admin::history::{History, Kind, Query, Subject};
 use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
+use ottla_admin::omissions::{self, Omissions};
 use ottla_admin::times;
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{Error, Isolation, LogDirectory, Position, Topic, TopicPartition};
 
 use crate::brokers::{self, Brokers};
 use crate::chart::{self, Unit};
+use crate::cluster_state::unreachable_texts;
 use crate::curves::{self, Curves};
 use crate::format;
-use crate::groups::Stuck;
+use crate::groups::Marks;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::sessions::lock;
 use crate::visit::Visit;
@@ -46,22 +48,41 @@ pub(crate) fn routes() -> Router {
 struct Memory {
     records: Rate,
     bytes: Rate,
-    /// The last survey, until when it is shown, and at which address, since that sorts its tables.
-    shown: Option<(Instant, String, Markup)>,
+    shown: Option<Shown>,
+}
+
+/// The last survey.
+#[derive(Clone)]
+struct Shown {
+    until: Instant,
+    /// It sorts the tables.
+    address: String,
+    body: Markup,
+    omissions: Omissions,
 }
 
 async fn show(visit: Visit) -> Result<Page, Failure> {
-    let shown = visit.remember(|memory: &mut Memory| memory.shown.clone());
-    let body = match shown {
-        Some((until, address, body)) if Instant::now() < until && address == visit.link_with(&[]) => body,
-        // A notice instead of an error page, which would not notice when the cluster is back.
-        _ => survey(&visit).await.unwrap_or_else(|error| page::error(&error)),
+    let address = visit.link_with(&[]);
+    let last = visit.remember(|memory: &mut Memory| memory.shown.clone());
+    let last = last.filter(|last| Instant::now() < last.until && last.address == address);
+    let Shown { body, omissions, .. } = match last {
+        Some(last) if !visit.cluster_state().await.is_doubtful() => last,
+        _ => {
+            let (surveyed, omissions) = omissions::collect(survey(&visit)).await;
+            // A notice instead of an error page, which would not notice when the cluster is back.
+            let (body, rest) = surveyed.unwrap_or_else(|error| (page::error(&error), Duration::ZERO));
+            let shown = Shown { until: Instant::now() + rest, address, body, omissions };
+            visit.remember(|memory: &mut Memory| memory.shown = Some(shown.clone()));
+            shown
+        }
     };
+    omissions.texts().iter().for_each(omissions::report);
     let body = html! { div.stack #overview data-live { (body) } };
     Ok(Page::new(Section::Overview, "Overview", body).refresh(REFRESH_SECONDS))
 }
 
-async fn survey(visit: &Visit) -> Result<Markup, Error> {
+/// The content of the page, and for how long it is shown again.
+async fn survey(visit: &Visit) -> Result<(Markup, Duration), Error> {
     let admin = visit.admin();
     let mut topics = admin.list_topics().await?;
     let survey = Survey::of(&admin, admin.describe_cluster().await?, None).await;
@@ -74,12 +95,13 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let at_ms = times::now_ms();
     let mut lookups = Lookups::partial(&admin, PATIENCE);
     let query = Query { kinds: &[Kind::Topic], ..Query::default() };
-    let (ends, directories, health, history, stuck) = tokio::join!(
+    let (ends, directories, health, history, marks, state) = tokio::join!(
         lookups.offsets(&sampled.leaders, Position::End, Isolation::Uncommitted),
         brokers::directories(&admin),
         Health::of(best_informed.as_ref().unwrap_or(&admin), survey, &topics, PATIENCE),
         curves::ask(visit, query, topics.len()),
-        Stuck::ask(&admin),
+        Marks::ask(&admin),
+        visit.cluster_state(),
     );
     let (ends, controller) = (ends?, health.controller);
     let known_directories = directories.as_deref().unwrap_or_default();
@@ -120,7 +142,13 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         }
     };
 
-    let complaints = health.complaints(known_directories, is_silent);
+    let mut unreachable = state.unreachable.clone();
+    unreachable.retain(|one| cluster.brokers.iter().any(|online| online.id == one.id));
+    let mut complaints = health.complaints(known_directories, is_silent && unreachable.is_empty());
+    complaints.extend(unreachable_texts(&unreachable, &health.survey).into_iter().map(|text| (true, text)));
+    let is_silent =
+        |id: &i32| health.survey.is_unresponsive(*id) || unreachable.iter().any(|it| it.id == *id);
+    let silent = cluster.brokers.iter().map(|broker| broker.id).filter(is_silent).collect();
     let (tone, word) = match complaints.iter().map(|(is_grave, _)| *is_grave).max() {
         None if !health.survey.incomplete.is_empty() => (Tone::Info, "Healthy (incomplete)"),
         None => (Tone::Ok, "Healthy"),
@@ -133,6 +161,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     let size = loads.values().filter_map(|load| load.bytes).reduce(i64::saturating_add);
     let brokers = Brokers {
         online: cluster.brokers,
+        silent,
         offline: health.survey.offline_brokers,
         conditions: health.survey.conditions,
         controller,
@@ -154,9 +183,9 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
             (page::notice(Tone::Info, html! { strong { "Standby" } ": " (standby.summary()) "." }))
         }
         (brokers::disk_activity::notices(&health.survey.disks))
-        (stuck.notice(visit))
+        (marks.notices(visit))
         div.stats {
-            (page::stat("Brokers online", &brokers.online.len().to_string()))
+            (page::stat("Brokers online", &(brokers.online.len() - brokers.silent.len()).to_string()))
             (page::stat("Controller", &controller.map_or("none".to_owned(), |id| format!("node {id}"))))
             (page::stat("Topics", &count_text(of_users().count() as i64)))
             (page::stat("Partitions", &count_text(of_users().map(|topic| i64::from(topic.partitions_count())).sum())))
@@ -164,7 +193,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
         }
         (charts)
         (page::card("Brokers", brokers.table(visit)))
-        (attention::card(visit, &health.troubled))
+        @if !(health.troubled.is_empty() && state.is_doubtful()) { (attention::card(visit, &health.troubled)) }
         p.muted.small {
             @if let Some(id) = &cluster.id { "Cluster " span.mono { (id) } ", as of " } @else { "As of " }
             (format::time(at_ms)) ", for the topics that you have permission to describe."
@@ -173,9 +202,7 @@ async fn survey(visit: &Visit) -> Result<Markup, Error> {
     // The second sample completes the first chart, and does not wait.
     let rest =
         REST_PER_PARTITION.saturating_mul(if is_first_sample { 0 } else { partitions as u32 }).min(REST_MAX);
-    let shown = (Instant::now() + rest, visit.link_with(&[]), body.clone());
-    visit.remember(|memory: &mut Memory| memory.shown = Some(shown));
-    Ok(body)
+    Ok((body, if state.is_doubtful() { Duration::ZERO } else { rest }))
 }
 
 /// The traffic of users' topics, as the brokers remember it.

@@ -19,6 +19,7 @@ mod selection;
 mod send;
 mod single;
 mod standing;
+mod tail;
 mod view;
 mod window;
 
@@ -33,6 +34,8 @@ pub(crate) use self::single::next_committed;
 use crate::page::Failure;
 use crate::visit::{Fields, Visit};
 
+/// The parameter that asks for the records of open and aborted transactions, too.
+const UNCOMMITTED: &str = "uncommitted";
 /// The parameters that select the records and columns of a list, except for the cursor.
 const SELECTING: [&str; 14] = [
     "topic",
@@ -45,7 +48,7 @@ const SELECTING: [&str; 14] = [
     "key",
     "header",
     "where",
-    "committed",
+    UNCOMMITTED,
     "column",
     "key_as",
     "value_as",
@@ -56,7 +59,7 @@ pub(crate) fn routes() -> Router {
         .route("/records", get(list::show))
         .route("/records/tail", get(list::tail))
         // Its rows, with their relative links, become part of the tail's page: both paths must have the same depth.
-        .route("/records/new", get(list::news))
+        .route("/records/new", get(tail::news))
         .route("/records/export", get(export::download))
         .route("/records/send", get(send::show).post(send::send))
         .route("/record", get(single::show))
@@ -89,9 +92,9 @@ pub(crate) fn selecting_link(visit: &Visit, path: &str, more: &[(&str, &str)]) -
     visit.link(path, &kept.chain(more.iter().copied()).collect::<Vec<_>>())
 }
 
-/// A link to a page that shows keys, values and columns as this one does.
+/// A link to a page that shows records as this one does.
 fn with_views(visit: &Visit, path: &str, query: &[(&str, &str)]) -> String {
-    let is_view = |(name, _): &(&str, &str)| matches!(*name, "key_as" | "value_as" | "column");
+    let is_view = |(name, _): &(&str, &str)| matches!(*name, "key_as" | "value_as" | "column" | UNCOMMITTED);
     let views = visit.query.pairs().filter(|pair| is_view(pair) && !pair.1.is_empty());
     let mut pairs: Vec<_> = views.chain(query.iter().copied()).collect();
     // The topic comes first, and an added column last.

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::Admission;
+use crate::cluster_state::RecentState;
 use crate::oidc::Grant;
 
 const SESSIONS_MAX: usize = 1000;
@@ -83,11 +84,12 @@ pub(crate) struct Session {
     known_brokers: Mutex<Vec<String>>,
 }
 
-/// A session's client, and the decoder that shares its connections.
+/// A session's client, and what shares its connections.
 #[derive(Clone)]
 pub(crate) struct Connected {
     pub client: Client,
     pub decoder: Arc<Decoder>,
+    pub state: Arc<RecentState>,
     since: Instant,
 }
 
@@ -136,12 +138,12 @@ impl Session {
         if let Some(cluster) = briefly(PATIENCE, client.admin().describe_cluster()).await {
             *lock(&self.known_brokers) = cluster.brokers.iter().map(Broker::address).collect();
             *lock(&self.cluster_id) = cluster.id;
-            if self.user.is_some() && !cluster.brokers.is_empty() {
+            if !cluster.brokers.is_empty() {
                 timeout(PATIENCE, avoid_cluster_denials(&client)).await.ok();
             }
         }
         let decoder = Arc::new(Decoder::new(Registry::new(&client, remote)));
-        Ok(current.insert(Connected { client, decoder, since }).clone())
+        Ok(current.insert(Connected { client, decoder, state: Arc::default(), since }).clone())
     }
 }
 

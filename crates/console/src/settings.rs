@@ -4,10 +4,11 @@ use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 use ottla_admin::configs::{in_unit_of, value_with_unit};
 use ottla_admin::losses;
-use ottla_client_sdk::{ConfigChange, ConfigEntry, ConfigSource, Error, Resource};
+use ottla_client_sdk::{ConfigChange, ConfigEntry, ConfigSource, Error, Operation, Resource};
 
 use crate::listing::Listing;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::permissions::Target;
 use crate::table::{Key, Table};
 use crate::visit::Visit;
 
@@ -53,6 +54,10 @@ fn is_changeable(entry: &ConfigEntry) -> bool {
 
 /// Those that were set come first.
 pub(crate) async fn cards(visit: &Visit, owner: Owner<'_>) -> Markup {
+    let target = if let Owner::Topic(name) = owner { Target::Topic(name) } else { Target::Cluster };
+    if let Err(failure) = visit.require("Showing settings", Operation::DescribeConfigs, target).await {
+        return failure.notice();
+    }
     let (admin, resource) = (visit.admin(), owner.resource());
     let entries = match admin.explain_configs(&resource).await {
         Err(Error::Unsupported { .. }) => admin.describe_configs(&resource).await,

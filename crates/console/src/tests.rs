@@ -170,6 +170,30 @@ async fn the_token_is_exchanged_for_a_cookie_that_logging_out_ends() {
 }
 
 #[tokio::test]
+async fn the_form_of_an_earlier_session_logs_out_only_from_the_same_origin() {
+    let mut browser = Browser::of(token(), false).await;
+    browser.get("/?token=secret").await;
+    for headers in [&[][..], &[("origin", "http://localhost:3000")], &[("origin", "null")]] {
+        assert_eq!(browser.send("POST", "/logout", headers, "csrf=old").await.status, 403, "{headers:?}");
+    }
+    let mut copy = browser.clone();
+    assert_eq!(copy.get("/").await.status, 200);
+    let own = [("origin", "http://localhost:9095")];
+    assert_eq!(browser.send("POST", "/logout", &own, "csrf=old").await.status, 303);
+    assert_eq!(copy.get("/").await.status, 401);
+}
+
+#[tokio::test]
+async fn a_form_that_is_sent_twice_is_applied_once() {
+    let mut browser = Browser::of(Admission::Open, false).await;
+    let form = browser.form().await;
+    for (fields, entered) in [("a&text=x", 1), ("a&text=x", 1), ("a&text=y", 2), ("b&text=x", 3)] {
+        let answer = browser.send("POST", "/change", &[], &format!("{form}&submission={fields}")).await;
+        assert_eq!((answer.headers["location"].to_str().unwrap(), browser.entered()), ("./", entered));
+    }
+}
+
+#[tokio::test]
 async fn under_https_only_cookies_with_the_host_prefix_are_read() {
     let mut browser = Browser::of(token(), false).await;
     let https = [("host", "kafka.example"), ("x-forwarded-proto", "https")];

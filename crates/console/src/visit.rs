@@ -9,9 +9,11 @@ use maud::{Markup, html};
 use ottla_admin::schemas::{Decoder, Registry};
 use ottla_client_sdk::{Admin, Client, Error};
 
+use crate::cluster_state::{ClusterState, RecentState};
 use crate::page::Failure;
 use crate::refusal::{PAGE_FIELD, Refusal};
-use crate::sessions::{Session, lock};
+use crate::sessions::{Session, lock, random_token};
+use crate::submissions;
 
 /// The parameters of an address, or the fields of a form.
 #[derive(Clone, Default)]
@@ -65,6 +67,7 @@ pub(crate) struct Visit {
     pub registry: Registry,
     /// It remembers the schemas that this session may read, and serves no other.
     pub decoder: Arc<Decoder>,
+    pub state: Arc<RecentState>,
     pub query: Fields,
     pub form: Fields,
     pub read_only: bool,
@@ -90,6 +93,10 @@ impl FromRequestParts<()> for Visit {
 impl Visit {
     pub(crate) fn admin(&self) -> Admin {
         self.client.admin()
+    }
+
+    pub(crate) async fn cluster_state(&self) -> Arc<ClusterState> {
+        self.state.get(&self.client).await
     }
 
     /// The notice for an error, with the brokers' reason if a permission is missing.
@@ -156,6 +163,7 @@ impl Visit {
             @if !self.read_only {
                 form.form method="post" action=(self.link(path, &[])) data-confirm=[question] {
                     input type="hidden" name="csrf" value=(self.session.form_token);
+                    input type="hidden" name=(submissions::FIELD) value=(random_token());
                     input type="hidden" name=(PAGE_FIELD) value=(address(&self.path, &self.query.pairs().collect::<Vec<_>>()));
                     (content)
                 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_integration_tests::broker::{built, free_port};
 use ottla_integration_tests::program::Program;
-use ottla_integration_tests::{Broker, BrokerOptions, clients};
+use ottla_integration_tests::{Broker, BrokerOptions, Cluster, clients};
 use ottla_test_support::InTime as _;
 
 /// For the address of a console, and for each step of the script.
@@ -56,5 +56,30 @@ fn the_console_works_in_a_browser() {
     script.args([registry, secured_registry]).arg(built("ottla"));
     let script = Program::start(&mut script);
     let steps: Vec<String> = std::iter::from_fn(|| script.lines.recv_timeout(LINE_MAX).ok()).collect();
+    assert_eq!(steps.last().map(String::as_str), Some("all checks hold"), "{steps:#?}");
+}
+
+#[test]
+fn the_console_shows_the_present_state_while_nodes_are_down() {
+    let mut cluster =
+        Cluster::combined(&[("broker.session.timeout.ms", "3000"), ("broker.heartbeat.interval.ms", "500")]);
+    let mut script = clients::python_command("console_faults.py");
+    let mut script = Program::start(script.arg(cluster.bootstrap()).arg(built("ottla")));
+    let mut steps = Vec::new();
+    while let Ok(line) = script.lines.recv_timeout(LINE_MAX) {
+        if let Some((action, id)) = line.split_once(' ')
+            && let Ok(id) = id.parse::<usize>()
+        {
+            let broker = &mut cluster.brokers[id - 1];
+            if action == "kill" {
+                broker.kill();
+            } else {
+                broker.start();
+                broker.wait_ready();
+            }
+            script.write_line("done");
+        }
+        steps.push(line);
+    }
     assert_eq!(steps.last().map(String::as_str), Some("all checks hold"), "{steps:#?}");
 }

@@ -15,7 +15,7 @@ use crate::visit::{Fields, Visit};
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let (admin, id) = (visit.admin(), id_in(&visit.query)?);
-    let (brokers, directories) = Brokers::look_up(&admin).await?;
+    let (brokers, directories) = Brokers::look_up(&visit).await?;
     let broker = brokers.all().find(|broker| broker.id == id);
     let broker = broker.ok_or_else(|| Failure::not_found(format!("Broker {id} does not exist.")))?;
     let (software, details) = if brokers.is_online(id) {
@@ -27,7 +27,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         let disks = directories.map(|directories| html! { (disks(&visit, id, &directories)) (activity) });
         (software, html! { (disks.unwrap_or_else(|notice| notice)) h2.section { "Settings" } (settings) })
     } else {
-        let text = "This broker is offline, so its version, disks and settings are unknown.";
+        let text =
+            "This broker is offline or not responding, so its version, disks and settings are unknown.";
         (Software::default(), page::notice(Tone::Bad, html! { (text) }))
     };
     let load = brokers.load(id);

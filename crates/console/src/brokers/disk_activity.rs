@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use ottla_admin::disks::{DiskActivity, Source};
 use ottla_admin::lookups::PATIENCE;
+use ottla_admin::omissions;
 use ottla_admin::units::bytes_text;
 use ottla_client_sdk::{Admin, Broker};
 use tokio::time::timeout;
@@ -23,10 +24,10 @@ pub(super) async fn card(admin: &Admin, broker: &Broker) -> Markup {
     match timeout(PATIENCE, DiskActivity::ask(admin, broker)).await {
         Ok(Ok(disks)) => html! { @if !disks.is_empty() { (page::card("Disk activity", table(&disks))) } },
         Ok(Err(error)) => page::error(&error),
-        Err(_elapsed) => page::notice(
-            Tone::Warn,
-            html! { "Disk activity is unavailable because the broker did not respond in time." },
-        ),
+        Err(_elapsed) => {
+            omissions::report("disk activity is unknown, because the broker did not respond in time");
+            Markup::default()
+        }
     }
 }
 

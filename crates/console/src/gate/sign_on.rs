@@ -128,7 +128,7 @@ impl Gate {
         progress: &mut Progress,
     ) -> Result<Response, Failure> {
         let Some((provider, _, passwords)) = self.sign_on() else { return Ok(request.redirect("/login")) };
-        if request.changes && request.path == "/logout" {
+        if request.is_logout() {
             self.remember_logout(request, progress);
             return Ok(request.redirect("/login"));
         }

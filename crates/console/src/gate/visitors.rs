@@ -52,6 +52,7 @@ impl Gate {
             (_, Some(_)) if *path == "/login" => Ok(Break(request.redirect("/"))),
             (_, Some(session)) => Ok(Continue(session)),
             (Admission::Token(_), None) => Err(login::needs_token()),
+            (Admission::Open, None) if request.is_logout() => Ok(Break(request.redirect("/"))),
             (Admission::Open, None) if *changes => Err(stale_form()),
             (Admission::Open, None) => Ok(Continue(self.begin(anonymous(), request, progress))),
             (Admission::Login { passwords, tokens }, None) => {
@@ -172,12 +173,20 @@ impl Gate {
         }
     }
 
+    /// The form may be that of an earlier session. Its token is needed only if the browser does not name the request's origin, which
+    /// the guard has checked.
     pub(super) async fn log_out(
         &self,
         session: &Arc<Session>,
         request: &Arrival<'_>,
+        body: Body,
         progress: &mut Progress,
-    ) -> Response {
+    ) -> Result<Response, Failure> {
+        let form = read_form(body, LOGIN_BYTES_MAX).await?;
+        if !request.headers.contains_key("origin") && !is_same_secret(&session.form_token, form.text("csrf"))
+        {
+            return Err(stale_form());
+        }
         self.sessions.remove(session);
         progress.session = None;
         if let Origin::SignOn(grant) = &session.origin {
@@ -185,6 +194,6 @@ impl Gate {
         }
         progress.cookies.push(request.cookies.delete(&request.cookies.name(Kind::Session)));
         self.remember_logout(request, progress);
-        request.redirect("/")
+        Ok(request.redirect("/"))
     }
 }

@@ -7,7 +7,7 @@ use ottla_client_sdk::Topic;
 use super::columns::{self, Sample};
 use super::selection::CONDITIONS_MAX;
 use super::view::View;
-use super::{filter_box, partition_input};
+use super::{UNCOMMITTED, filter_box, partition_input};
 use crate::format;
 use crate::icons::Icon;
 use crate::page::{self, Tone};
@@ -113,7 +113,7 @@ fn options(visit: &Visit, topic: &Topic) -> Markup {
         .chain(VIEWS)
         .filter_map(|(name, label)| Some(format!("{} {}", label.to_lowercase(), query.get(name)?)))
         .collect();
-    set.extend(query.get("committed").map(|_| "committed only".to_owned()));
+    set.extend(query.get(UNCOMMITTED).map(|_| "with uncommitted records".to_owned()));
     let label = if set.is_empty() { "Options".to_owned() } else { format!("Options: {}", set.join(", ")) };
     let content = html! {
         div.toolbar {
@@ -126,9 +126,9 @@ fn options(visit: &Visit, topic: &Topic) -> Markup {
                 }))
             }
         }
-        label.check title="Hides records from open and aborted transactions" {
-            input type="checkbox" name="committed" checked[query.get("committed").is_some()];
-            "Committed only"
+        label.check title="Also shows the records of open and aborted transactions" {
+            input type="checkbox" name=(UNCOMMITTED) checked[query.get(UNCOMMITTED).is_some()];
+            "Include uncommitted records"
         }
         div.row { button.primary { "Apply options" } }
     };

@@ -3,7 +3,8 @@
 use maud::{Markup, html};
 use ottla_admin::dead_letters::{DeadLetter, GROUP_HEADER, TOPIC_SETTING};
 use ottla_admin::lookups::PATIENCE;
-use ottla_client_sdk::{ConsumerRecord, ErrorCode, Isolation, Position, Resource, Topic};
+use ottla_admin::omissions;
+use ottla_client_sdk::{ConsumerRecord, Isolation, Operation, Position, Resource, Topic};
 use tokio::time::timeout;
 
 use super::read::{Limits, Reader};
@@ -11,6 +12,7 @@ use super::scan::Direction;
 use super::view::View;
 use super::{payload, record_link};
 use crate::page::{self, Failure, Tone};
+use crate::permissions::Target;
 use crate::visit::Visit;
 use crate::{format, legible};
 
@@ -21,13 +23,23 @@ const SEARCHED_OFFSETS_MAX: usize = 1000;
 pub(crate) async fn card(visit: &Visit, group: &str) -> Markup {
     let content = match timeout(PATIENCE, content(visit, group)).await {
         Ok(content) => visit.or_notice(content).await,
-        Err(_elapsed) => page::notice(Tone::Warn, html! { "Reading the dead letters timed out." }),
+        Err(_elapsed) => {
+            omissions::report("reading the dead letters timed out");
+            return Markup::default();
+        }
     };
     page::card("Dead letters", content)
 }
 
 async fn content(visit: &Visit, group: &str) -> Result<Markup, Failure> {
     let admin = visit.admin();
+    // A request without the permission would be recorded as a denial.
+    let granted = admin.group_authorized_operations(group).await?;
+    if !granted.contains(&Operation::DescribeConfigs) {
+        return Err(Failure::forbidden(
+            "Showing dead letters requires the DescribeConfigs permission on the group.",
+        ));
+    }
     let settings = admin.describe_configs(&Resource::Group(group.to_owned())).await?;
     let setting = settings.into_iter().find(|entry| entry.key == TOPIC_SETTING).unwrap_or_default();
     let Some(name) = setting.value.as_deref().filter(|name| !name.is_empty()) else {
@@ -36,20 +48,19 @@ async fn content(visit: &Visit, group: &str) -> Result<Markup, Failure> {
         });
     };
     // Asking for a missing topic would add to the errors that brokers remember.
-    if setting.is_default && !admin.list_topics().await?.iter().any(|topic| topic.name == name) {
-        return Ok(html! {
-            p.muted { "The topic " code { (name) } " is created with the first dead letter. It does not exist yet, or you may not describe it." }
-        });
-    }
-    let topic = match admin.describe_topic(name).await {
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-            return Ok(page::notice(
+    let Some(topic) = admin.list_topics().await?.into_iter().find(|topic| topic.name == name) else {
+        return Ok(match setting.is_default {
+            true => html! {
+                p.muted { "The topic " code { (name) } " is created with the first dead letter. It does not exist yet, or you may not describe it." }
+            },
+            false => page::notice(
                 Tone::Warn,
-                html! { "The dead letter topic " code { (name) } " does not exist." },
-            ));
-        }
-        described => described?,
+                html! { "The dead letter topic " code { (name) } " does not exist, or you may not describe it." },
+            ),
+        });
     };
+    visit.require("Showing dead letters", Operation::Read, Target::Topic(name)).await?;
+    report_leaderless(&topic);
     let reader = Reader { client: &visit.client, topic: name, isolation: Isolation::Committed };
     let available = topic.partitions.iter().filter(|one| one.leader.is_some()).take(SEARCHED_OFFSETS_MAX);
     let partitions: Vec<i32> = available.map(|one| one.index).collect();
@@ -65,7 +76,6 @@ async fn content(visit: &Visit, group: &str) -> Result<Markup, Failure> {
     let is_complete = covers_topic && reading.left.is_empty();
     let rows = html! { @for row in &reading.rows { (row.content) } };
     Ok(html! {
-        (leaderless_notice(&topic))
         @if !reading.rows.is_empty() { (page::table(&["Time", "Original record", "#Deliveries", "Reason"], rows)) }
         p {
             @match (reading.rows.is_empty(), is_complete) {
@@ -85,9 +95,10 @@ async fn content(visit: &Visit, group: &str) -> Result<Markup, Failure> {
     })
 }
 
-fn leaderless_notice(topic: &Topic) -> Markup {
-    let text = "The list may be incomplete, because a partition of the dead letter topic has no leader.";
-    html! { @if topic.partitions.iter().any(|one| one.leader.is_none()) { (page::notice(Tone::Warn, html! { (text) })) } }
+fn report_leaderless(topic: &Topic) {
+    if topic.partitions.iter().any(|one| one.leader.is_none()) {
+        omissions::report("dead letters may be missing, because a partition of their topic has no leader");
+    }
 }
 
 /// `None` if the record is not a dead letter of this group.
@@ -139,13 +150,15 @@ fn command(topic: &str, group: &str) -> String {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_missing_leader_is_reported() {
+    #[tokio::test]
+    async fn a_missing_leader_is_reported() {
         let mut topic = Topic::default();
         topic.partitions.push(Default::default());
-        assert!(leaderless_notice(&topic).0.contains("no leader"));
-        topic.partitions[0].leader = Some(1);
-        assert_eq!(leaderless_notice(&topic).0, "");
+        for leader in [None, Some(1)] {
+            topic.partitions[0].leader = leader;
+            let ((), omissions) = omissions::collect(async { report_leaderless(&topic) }).await;
+            assert_eq!(omissions.is_empty(), leader.is_some());
+        }
     }
 
     #[test]

@@ -1,29 +1,45 @@
-//! The records that a list selects, as a file: JSON lines with every byte, or a table for a spreadsheet.
+//! The records that a list selects, as a file: JSON lines with every byte, or a table for a spreadsheet. An export is whole, or it fails.
+//!
+//! A response is put together in memory, which may be that of a broker. So `records.js` asks for a file in parts, and joins them. The
+//! parts go backwards, which fixes the end of the file at the first request.
 
-use axum::http::header;
+use std::time::Duration;
+
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use ottla_admin::csv::{self, text_cell};
-use ottla_admin::filter::Path;
+use ottla_admin::csv;
+use ottla_admin::filter::{Cell, Path};
+use ottla_admin::omissions;
 use ottla_admin::record_json::JsonRecord;
 use ottla_admin::schemas::Part;
 use ottla_admin::times::time_text;
-use ottla_admin::units::{bytes_text, count_text};
-use ottla_client_sdk::ConsumerRecord;
+use ottla_admin::units::bytes_text;
+use ottla_client_sdk::{ConsumerRecord, Topic};
+use tokio::time::Instant;
 
+use super::UNCOMMITTED;
 use super::content::{Content, Contents};
-use super::counted;
 use super::read::{Limits, memory_bytes};
-use super::scan::{Direction, Row};
-use super::selection::{Match, Selection, cursor_after, offsets_count};
+use super::scan::{Direction, Ranges, Row};
+use super::selection::{Match, Selection, cursor_after};
 use super::standing::Standing;
 use super::view::{Shown, View, hex};
 use crate::page::Failure;
 use crate::visit::Visit;
 
-/// A file is put together in memory, which may be that of a broker.
-const LIMITS: Limits = Limits { rows: 10_000, kept_bytes: 16 << 20 };
-/// Proxies limit the size of response headers.
-const SUMMARY_BYTES_MAX: usize = 1500;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// After this time, a response begins no further round of reading.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(5);
+const ROUND_ROWS_MAX: usize = 10_000;
+
+/// What one response has of a file.
+struct Piece {
+    /// In the order of the log.
+    text: String,
+    records_count: usize,
+    /// The older offsets.
+    left: Ranges,
+}
 
 pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     let (is_csv, ending, kind) = match visit.query.text("format") {
@@ -32,9 +48,40 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
         _ => return Err(Failure::bad_request("The export format must be jsonl or csv.")),
     };
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    let mut selection = Selection::of(&visit, &topic)?;
-    let (ranges, direction) = selection.ranges().await?;
-    let selection = &selection;
+    let (piece, omissions) = omissions::collect(Box::pin(read(&visit, &topic, is_csv))).await;
+    let Piece { text, records_count, left } = piece?;
+    if !omissions.is_empty() {
+        let text = format!(
+            "Nothing was exported, because the file would be incomplete: {}.",
+            omissions.texts().join("; ")
+        );
+        return Err(Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Export failed", text));
+    }
+    let content = if visit.query.get(UNCOMMITTED).is_some() { "uncommitted-records" } else { "records" };
+    let name = format!("{}-{content}.{ending}", topic.name.as_str());
+    let head = [
+        (header::CONTENT_TYPE, kind.to_owned()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+    ];
+    let for_script = [
+        ("ottla-records", records_count.to_string()),
+        ("ottla-cursor", cursor_after(&left, Direction::Backward)),
+    ];
+    Ok((head, for_script, text).into_response())
+}
+
+/// Reports whatever keeps the file from being whole as an omission.
+async fn read(visit: &Visit, topic: &Topic, is_csv: bool) -> Result<Piece, Failure> {
+    if visit.cluster_state().await.may_be_stale {
+        omissions::report(
+            "the brokers' metadata may be stale, so that the newest records may be on other brokers",
+        );
+    }
+    let selection = &Selection::of(visit, topic).await?;
+    let (mut ranges, is_in_parts) = (selection.ranges().await?, visit.query.get("parts").is_some());
+    if is_in_parts {
+        selection.resume(&mut ranges, Direction::Backward)?;
+    }
     let line = |row: &Row<(ConsumerRecord, Match)>| match &row.content {
         _ if is_csv => csv_line(row),
         (record, Match { contents, cells, .. }) if cells.is_empty() => {
@@ -53,64 +100,35 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
         let bytes = line(&row).len().max(memory_bytes(&record)).max(decoded_bytes);
         Some((row.content, bytes))
     };
-    let mut reading = selection.reader.page(ranges, direction, LIMITS, pick).await;
-    if let Some(error) = reading.error {
-        return Err(error.into());
-    }
-    // Whoever produces the file needs the order of the log.
-    if direction == Direction::Backward {
-        reading.rows.reverse();
-    }
-    let mut file = if is_csv { csv_head(selection.columns()) } else { String::new() };
-    file.extend(reading.rows.iter().map(line));
-
-    let mut summary = format!("Exported {}.", counted(reading.rows.len(), "record", "records"));
-    if !reading.left.is_empty() {
-        summary += &format!(
-            " The file is incomplete: an export is limited to {} records, about {} and a few seconds. Up to {} more remain.",
-            count_text(LIMITS.rows as i64),
-            bytes_text(LIMITS.kept_bytes as i64),
-            count_text(offsets_count(&reading.left))
-        );
-        if direction == Direction::Backward {
-            summary += " The next part has older records: produce it before this one.";
+    let (began, mut piece) =
+        (Instant::now(), Piece { text: String::new(), records_count: 0, left: ranges.clone() });
+    while !piece.left.is_empty()
+        && piece.text.len() < RESPONSE_BYTES_MAX
+        && began.elapsed() < RESPONSE_TIME_MAX
+    {
+        let limits = Limits { rows: ROUND_ROWS_MAX, kept_bytes: RESPONSE_BYTES_MAX - piece.text.len() };
+        let reading = selection.reader.page(piece.left, Direction::Backward, limits, pick).await;
+        if let Some(error) = reading.error {
+            return Err(error.into());
         }
+        piece.text.insert_str(0, &String::from_iter(reading.rows.iter().rev().map(line)));
+        (piece.records_count, piece.left) = (piece.records_count + reading.rows.len(), reading.left);
     }
-    if selection.warning.is_some() {
-        summary += " Some partitions were skipped.";
-    }
-    if !is_csv && !selection.columns().is_empty() {
-        summary += " The file has only the selected columns.";
-    }
-    let (notes, disorder) = (selection.notes(), selection.disorder());
-    for note in notes.texts.iter().chain(&disorder.clone().or_else(|| selection.time_caveat())) {
-        summary += &format!(" Note: {}.", note.trim_end_matches('.'));
-    }
-    let may_miss_matches = notes.is_incomplete || disorder.is_some() && selection.times.to_ms.is_some();
-    let is_complete = reading.left.is_empty() && selection.warning.is_none() && !may_miss_matches;
-    let name =
-        format!("{}-records{}.{ending}", topic.name.as_str(), if is_complete { "" } else { "-incomplete" });
-    let head = [
-        (header::CONTENT_TYPE, kind.to_owned()),
-        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
-    ];
-    // For `records.js`. A remark in the file would be taken for a record.
-    let told =
-        [("ottla-summary", header_text(&summary)), ("ottla-cursor", cursor_after(&reading.left, direction))];
-    Ok((head, told, file).into_response())
-}
-
-/// Shortens a text for an HTTP header, and escapes everything except printable ASCII.
-fn header_text(text: &str) -> String {
-    let mut header = String::new();
-    for sign in text.chars() {
-        match sign {
-            _ if header.len() >= SUMMARY_BYTES_MAX => return header + "...",
-            ' '..='~' => header.push(sign),
-            _ => header.extend(sign.escape_default()),
+    if piece.left.is_empty() {
+        if is_csv {
+            piece.text.insert_str(0, &csv_head(selection.columns()));
         }
+    } else if !is_in_parts {
+        omissions::report(format!(
+            "without JavaScript, an export is limited to about {} and {} seconds; narrow the selection, or use ottla consume",
+            bytes_text(RESPONSE_BYTES_MAX as i64),
+            RESPONSE_TIME_MAX.as_secs()
+        ));
+    } else if ranges.iter().all(|(index, all)| all.is_empty() || piece.left.get(index) == Some(all)) {
+        omissions::report("the brokers returned no records in time");
     }
-    header
+    selection.notes().report();
+    Ok(piece)
 }
 
 /// What `ottla produce --json` reads. What is decoded stands beside its bytes.
@@ -145,12 +163,25 @@ fn csv_line(row: &Row<(ConsumerRecord, Match)>) -> String {
         if fields.is_empty() {
             cell(value)
         } else {
-            fields.iter().map(csv::cell).collect::<Vec<_>>().join(",")
+            fields.iter().map(whole_cell).collect::<Vec<_>>().join(",")
         },
         if headers.is_empty() { headers } else { text_cell(&headers) },
         row.standing.map_or("", Standing::word).to_owned(),
     ];
     cells.join(",") + "\r\n"
+}
+
+fn whole_cell(cell: &Cell) -> String {
+    if csv::is_altered(cell) {
+        omissions::report(
+            "a cell is too long for a spreadsheet, or has control characters; export JSON lines instead",
+        );
+    }
+    csv::cell(cell)
+}
+
+fn text_cell(text: &str) -> String {
+    whole_cell(&Cell::Text(text.to_owned()))
 }
 
 /// Nothing for null, which an empty text differs from by its quotes.
@@ -180,25 +211,24 @@ mod tests {
         for text in ["=1+1", "+1", "-1+1", "@SUM(A1)", "\t1", "\r1", " =1", "＝1"] {
             assert_eq!(payload_cell(Some(text.as_bytes()), View::Auto), format!("\"'{text}\""));
         }
-        assert_eq!(text_cell("a\",=1\n\0"), "\"a\"\",=1\n\u{fffd}\"");
         assert_eq!(payload_cell(Some(&f32::NEG_INFINITY.to_be_bytes()), View::Float), "\"'-inf\"");
     }
 
-    #[test]
-    fn notes_fit_into_a_header() {
-        assert_eq!(header_text("\"é\"\r\n"), r#""\u{e9}"\r\n"#);
-        assert!(header_text(&"é".repeat(10_000)).len() < 2 * SUMMARY_BYTES_MAX);
+    #[tokio::test]
+    async fn a_cell_that_loses_content_is_an_omission() {
+        for (text, is_whole) in [("a".repeat(32_000), true), ("😀".repeat(20_000), false)] {
+            let (_, omissions) = omissions::collect(async { text_cell(&text) }).await;
+            assert_eq!(omissions.is_empty(), is_whole);
+        }
     }
 
     #[test]
-    fn cells_follow_the_view_and_fit_a_spreadsheet() {
+    fn cells_follow_the_view() {
         let minus_two = Some(&b"\xff\xfe"[..]);
         assert_eq!(
             [View::Integer, View::Auto].map(|view| payload_cell(minus_two, view)),
             ["-2", "\"ff fe\""]
         );
         assert_eq!([None, Some(&b""[..])].map(|bytes| payload_cell(bytes, View::Auto)), ["", "\"\""]);
-        let long = text_cell(&"😀".repeat(20_000));
-        assert!(long.encode_utf16().count() < 32_767 && long.ends_with("(cut)\""));
     }
 }

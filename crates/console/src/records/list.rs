@@ -1,19 +1,20 @@
-//! Lists of records: a page of them, and the live tail.
+//! A page of records, and what it shares with the live tail.
 
 use std::sync::Mutex;
 
 use maud::{Markup, html};
-use ottla_admin::times::now_ms;
+use ottla_admin::lookups::{self, PATIENCE, briefly};
+use ottla_admin::omissions;
 use ottla_admin::units::{bytes_text, count_text};
-use ottla_client_sdk::{ConsumerRecord, Position, Topic};
+use ottla_client_sdk::{ConsumerRecord, Isolation, Topic};
 
 use super::columns::Sample;
 use super::filter_box::{self, Input};
 use super::read::{Limits, Reading};
 use super::rows::{self, Preview};
 use super::scan::{Direction, Ranges};
-use super::selection::{Notes, Selection, cursor_after, offsets_count, parse_cursor, write_cursor};
-use super::{controls, counted, selecting_link};
+use super::selection::{Selection, offsets_count};
+use super::{UNCOMMITTED, controls, counted, selecting_link};
 use crate::format;
 use crate::page::{self, Failure, Page, Tone};
 use crate::sessions::lock;
@@ -22,7 +23,6 @@ use crate::visit::Visit;
 
 /// Rows keep only the beginning of a record.
 const LIMITS: Limits = Limits { rows: 50, kept_bytes: usize::MAX };
-const TAIL_ROWS_MAX: usize = 200;
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     list_page(&visit, Tab::Records).await
@@ -39,7 +39,7 @@ async fn list_page(visit: &Visit, tab: Tab) -> Result<Page, Failure> {
     };
     let body = match filter_box::parse(visit.query.text("filter")) {
         Err(error) => Ok(with_form(controls::syntax_error(visit, &error))),
-        Ok(_) if tab == Tab::Tail => live(visit, &topic).await,
+        Ok(_) if tab == Tab::Tail => super::tail::live(visit, &topic).await,
         Ok(_) => records(visit, &topic).await,
     };
     let body = match body {
@@ -49,53 +49,26 @@ async fn list_page(visit: &Visit, tab: Tab) -> Result<Page, Failure> {
     Ok(frame(visit, &topic, tab, body).await)
 }
 
-/// The newest records after the cursor. A tail that cannot keep up skips records, and says so.
-pub(super) async fn news(visit: Visit) -> Result<Markup, Failure> {
-    let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    let selection = Selection::of(&visit, &topic)?.for_tail();
-    let mut cursor = parse_cursor(visit.query.text("cursor"))?;
-    let mut ranges = selection.reader.ranges(&selection.partitions, Position::Beginning).await?;
-    for (index, range) in &mut ranges {
-        // A cursor beyond the end belongs to a topic that was deleted and created again.
-        if let Some(seen) = cursor.insert(*index, range.end).filter(|seen| *seen <= range.end) {
-            range.start = range.start.max(seen);
-        }
-    }
-    let reading = read(&visit, &selection, ranges, Direction::Backward, None).await;
-    if let Some(error) = reading.error {
-        return Err(error.into());
-    }
-    let notes = selection.notes();
-    Ok(html! {
-        template data-next=(visit.link_with(&[("cursor", &write_cursor(&cursor))])) {
-            (rows::body(&visit, &selection, &reading.rows, &[]))
-            @if !reading.left.is_empty() {
-                tr { td.muted colspan=(rows::cells_count(selection.columns())) {
-                    "Skipped up to " (count_text(offsets_count(&reading.left))) " records to keep up."
-                } }
-            }
-        }
-        @if !notes.texts.is_empty() {
-            div role="status" data-tail-notes {
-                (notice(&notes, html! {
-                    " for " (counted(reading.records_count, "record", "records")) " read at " (format::time_of_day(now_ms()))
-                }))
-            }
-        }
-    })
-}
-
 async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
-    let mut selection = Selection::of(visit, topic)?;
-    let (ranges, direction) = selection.ranges().await?;
+    let selection = Selection::of(visit, topic).await?;
+    let (mut ranges, direction) = (selection.ranges().await?, selection.direction());
+    // Going backwards, a list would have to read all newer records before its first row.
+    let skips_late = direction == Direction::Backward
+        && visit.query.get("late").is_none()
+        && selection.skip_late_records(&mut ranges).await?;
+    selection.resume(&mut ranges, direction)?;
     let sample = Mutex::default();
     let mut reading = read(visit, &selection, ranges, direction, Some(&sample)).await;
     if let Some(error) = reading.error.take_if(|_| reading.rows.is_empty()) {
         return Err(error.into());
     }
+    if let Some(error) = &reading.error {
+        omissions::report(format!("reading stopped early: {error}"));
+    }
     let (is_search, notes) = (selection.is_search(), selection.notes());
-    let disorder = selection.disorder().or_else(|| selection.time_caveat());
-    let is_uncertain = notes.is_incomplete || disorder.is_some() || selection.warning.is_some();
+    let is_uncertain = notes.is_incomplete || skips_late || !selection.leaderless.is_empty();
+    let notes = notes.report();
+    let held_back = held_back(visit, &selection).await;
     let is_continued = visit.query.get("cursor").is_some();
     let content = match (reading.rows.is_empty(), reading.left.is_empty()) {
         (false, _) => rows::table(visit, &selection, &mut reading.rows),
@@ -114,17 +87,18 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
         Direction::Forward => "Newer records",
         Direction::Backward => "Older records",
     };
-    let cursor = cursor_after(&reading.left, direction);
+    let cursor = selection.next_cursor(&reading.left, direction)?;
     let is_partly_sorted = visit.query.get("sort").is_some() && (is_continued || !cursor.is_empty());
     let actions = html! { @if !reading.rows.is_empty() { (export_buttons(visit, &selection)) } };
     let form = controls::form(visit, topic, false, &lock(&sample), actions);
     Ok(html! {
         (form)
         div role="status" data-export-status hidden {}
-        (warning(&selection))
-        (notice(&notes, html! {}))
-        @if let Some(finding) = disorder { (disorder_notice(visit, &selection, &finding)) }
-        @if let Some(error) = &reading.error { (page::error(error)) }
+        (held_back)
+        @if !notes.is_empty() {
+            (page::notice(Tone::Info, html! { strong { "Notes" } ul { @for text in &notes { li { (text) } } } }))
+        }
+        @if skips_late { p { a.button href=(visit.link_with(&[("late", "on"), ("cursor", "")])) { "Search for late records" } } }
         (interpretation(visit, &selection, reading.rows.is_empty()))
         (content)
         div.row {
@@ -140,41 +114,21 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
     })
 }
 
-async fn live(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
-    let selection = Selection::of(visit, topic)?;
-    let ranges = selection.reader.ranges(&selection.partitions, Position::Beginning).await?;
-    let first =
-        selecting_link(visit, "/records/new", &[("cursor", &cursor_after(&ranges, Direction::Backward))]);
-    let table = html! {
-        div.table.record-list {
-            table {
-                thead { tr { (rows::tail_headers(selection.columns())) } }
-                tbody id="tail" data-tail=(first) data-tail-max=(TAIL_ROWS_MAX) {}
-            }
-            div data-tail-empty { (page::empty("Waiting for records", "New records appear here as they are written.")) }
-        }
+/// Says that an open transaction hides the newest records, if one does.
+async fn held_back(visit: &Visit, selection: &Selection<'_>) -> Markup {
+    if selection.reader.isolation == Isolation::Uncommitted {
+        return Markup::default();
+    }
+    let places = Vec::from_iter(selection.partitions.iter().map(|index| selection.reader.place(*index)));
+    let ends = briefly(PATIENCE, lookups::ends(&visit.admin(), &places, Isolation::Committed)).await;
+    let content = html! {
+        "An open transaction holds back the newest records. "
+        a href=(visit.link_with(&[(UNCOMMITTED, "on"), ("cursor", "")])) { "Include uncommitted records" }
     };
-    let actions = html! {
-        span.muted role="status" data-tail-status { "Live" }
-        button.small type="button" data-tail-toggle { "Pause" }
-    };
-    Ok(html! {
-        (controls::form(visit, topic, true, &Sample::default(), actions))
-        (warning(&selection))
-        @if selection.times.to_ms.is_some_and(|end| end <= now_ms()) {
-            (page::notice(Tone::Info, html! {
-                "The end time has passed, so only new records with an earlier timestamp appear. "
-                a href=(visit.link_with(&[("until", "")])) { "Remove the end time" }
-            }))
-        }
-        div data-tail-notes hidden {}
-        (interpretation(visit, &selection, false))
-        (table)
-        span.muted { "Time zone: " (format::zone()) }
-    })
+    html! { @if ends.is_some_and(|ends| ends.values().any(|end| end.is_held_back)) { (page::notice(Tone::Info, content)) } }
 }
 
-async fn read(
+pub(super) async fn read(
     visit: &Visit,
     selection: &Selection<'_>,
     ranges: Ranges,
@@ -205,7 +159,7 @@ fn export_buttons(visit: &Visit, selection: &Selection<'_>) -> Markup {
 }
 
 /// Says whether the filter box was read as a text or as a condition.
-fn interpretation(visit: &Visit, selection: &Selection<'_>, has_no_results: bool) -> Markup {
+pub(super) fn interpretation(visit: &Visit, selection: &Selection<'_>, has_no_results: bool) -> Markup {
     html! {
         @match &selection.input {
             Input::Empty => {},
@@ -219,38 +173,6 @@ fn interpretation(visit: &Visit, selection: &Selection<'_>, has_no_results: bool
             },
         }
     }
-}
-
-fn warning(selection: &Selection<'_>) -> Markup {
-    html! { @if let Some(text) = &selection.warning { (page::notice(Tone::Warn, html! { (text) })) } }
-}
-
-/// `scope` says which records the notes are about, if not those of the whole page.
-fn notice(notes: &Notes, scope: Markup) -> Markup {
-    let content = html! {
-        strong { @if notes.is_incomplete { "Warnings" } @else { "Notes" } }
-        (scope)
-        ul { @for text in &notes.texts { li { (text) } } }
-    };
-    let tone = if notes.is_incomplete { Tone::Warn } else { Tone::Info };
-    html! { @if !notes.texts.is_empty() { (page::notice(tone, content)) } }
-}
-
-/// Offers the search that reads to the end of the topic and compares the timestamp of each record.
-fn disorder_notice(visit: &Visit, selection: &Selection<'_>, finding: &str) -> Markup {
-    let (by_time, search) = (selection.times.filter(), visit.query.text("search"));
-    let (filter, searches) = match &selection.input {
-        Input::Empty => (by_time.clone(), [search, ""]),
-        Input::Text(text) => (by_time.clone(), [search, text.as_str()]),
-        Input::Condition(condition) => (format!("({condition}) and {by_time}"), [search, ""]),
-    };
-    let [first, second] = searches.map(|text| ("search", text));
-    let link = visit.link_with(&[("filter", &filter), first, second, ("until", ""), ("cursor", "")]);
-    let content = html! {
-        p.sentence { (finding) "." }
-        a href=(link) { "Search by exact timestamps" } " with the filter " code { (by_time) }
-    };
-    page::notice(Tone::Warn, content)
 }
 
 /// How far a request got.

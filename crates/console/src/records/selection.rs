@@ -1,13 +1,13 @@
 //! Which records an address selects, and how it wants them shown: the same for a page, the live tail and an export.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::time::Duration;
 
 use ottla_admin::filter::{self, Cell, Condition, Filter, Path};
-use ottla_admin::time_range::{OrderCheck, TimeRange};
+use ottla_admin::omissions;
+use ottla_admin::time_range::TimeRange;
 use ottla_admin::times::parse_timestamp_in_utc;
-use ottla_client_sdk::{ConsumerRecord, Isolation, Position, Topic};
+use ottla_admin::units::count_text;
+use ottla_client_sdk::{ConsumerRecord, Isolation, Operation, Position, Topic};
 
 use super::content::{Contents, Decoding};
 use super::filter_box::{self, Input};
@@ -15,17 +15,17 @@ use super::read::Reader;
 use super::scan::{Direction, Ranges};
 use super::search::{Found, Search};
 use super::view::{Shown, View, Views};
-use super::{chosen_partition, columns};
+use super::{UNCOMMITTED, chosen_partition, columns};
 use crate::page::Failure;
-use crate::sessions::lock;
+use crate::permissions::Target;
 use crate::visit::{Fields, Visit};
 
 /// How many partitions are read together. The address of the next page has an offset for each.
 const PARTITIONS_MAX: usize = 1000;
 /// Of each kind. Every record is checked against each.
 pub(super) const CONDITIONS_MAX: usize = 20;
-/// How long a request looks for late records after the offsets of its end time.
-const PROBE_TIME_MAX: Duration = Duration::from_secs(2);
+/// A list that goes backwards from an end time searches up to this many newer offsets for late records, unless it is asked for more.
+const LATE_OFFSETS_MAX: i64 = 100_000;
 
 /// Where reading continues, by partition.
 pub(super) type Cursor = BTreeMap<i32, i64>;
@@ -34,8 +34,7 @@ pub(super) struct Selection<'a> {
     pub reader: Reader<'a>,
     /// The chosen ones that can be read.
     pub partitions: Vec<i32>,
-    /// About the other partitions.
-    pub warning: Option<String>,
+    pub leaderless: Vec<i32>,
     pub input: Input,
     pub times: TimeRange,
     pub decoding: Decoding<'a>,
@@ -45,8 +44,6 @@ pub(super) struct Selection<'a> {
     has_conditions: bool,
     /// The key filters, if keys are shown as numbers. A key then also matches by the number that is shown.
     numeric_keys: Option<(View, filter::Search)>,
-    order: Mutex<OrderCheck>,
-    is_tail: bool,
     visit: &'a Visit,
 }
 
@@ -65,28 +62,30 @@ pub(super) struct Notes {
 }
 
 impl<'a> Selection<'a> {
-    pub fn of(visit: &'a Visit, topic: &'a Topic) -> Result<Selection<'a>, Failure> {
+    /// Reports the partitions that cannot be read as omissions.
+    pub async fn of(visit: &'a Visit, topic: &'a Topic) -> Result<Selection<'a>, Failure> {
+        visit.require("Reading records", Operation::Read, Target::Topic(&topic.name)).await?;
         let query = &visit.query;
         let chosen = chosen_partition(query, topic)?;
         let all = topic.partitions.iter().filter(|one| chosen.is_none_or(|index| index == one.index));
-        let (mut partitions, mut leaderless, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut partitions, mut leaderless) = (Vec::new(), Vec::new());
         for partition in all.take(PARTITIONS_MAX) {
             match partition.leader {
                 Some(_) => partitions.push(partition.index),
-                None => leaderless.push(partition.index.to_string()),
+                None => leaderless.push(partition.index),
             }
         }
         if chosen.is_none() && topic.partitions.len() > PARTITIONS_MAX {
-            warnings.push(format!("Only the first {PARTITIONS_MAX} partitions are read. To read another partition, enter its number."));
-        }
-        if !leaderless.is_empty() {
-            warnings.push(format!(
-                "The results are incomplete because these partitions have no leader: {}.",
-                leaderless.join(", ")
+            omissions::report(format!(
+                "only the first {PARTITIONS_MAX} partitions are read; to read another one, enter its number"
             ));
         }
+        if !leaderless.is_empty() {
+            let indexes = Vec::from_iter(leaderless.iter().map(i32::to_string)).join(", ");
+            omissions::report(format!("these partitions have no leader, and cannot be read: {indexes}"));
+        }
         let isolation =
-            if query.get("committed").is_some() { Isolation::Committed } else { Isolation::Uncommitted };
+            if query.get(UNCOMMITTED).is_some() { Isolation::Uncommitted } else { Isolation::Committed };
         let input = filter_box::parse(query.text("filter")).map_err(|error| {
             Failure::bad_request(format!(
                 "The filter is invalid at position {}: {}.",
@@ -113,7 +112,7 @@ impl<'a> Selection<'a> {
         Ok(Selection {
             reader: Reader { client: &visit.client, topic: &topic.name, isolation },
             partitions,
-            warning: (!warnings.is_empty()).then(|| warnings.join(" ")),
+            leaderless,
             input,
             times,
             decoding: Decoding::new(visit, views),
@@ -121,15 +120,13 @@ impl<'a> Selection<'a> {
             search: filter::Search::new(&filter, columns::selected(query)?),
             has_conditions,
             numeric_keys,
-            order: Mutex::new(OrderCheck::new(times)),
-            is_tail: false,
             visit,
         })
     }
 
-    /// The live tail has no end offset, so it compares each record's timestamp with the end time.
+    /// The live tail keeps only the end time.
     pub fn for_tail(self) -> Selection<'a> {
-        Selection { is_tail: true, ..self }
+        Selection { times: TimeRange { from_ms: None, ..self.times }, ..self }
     }
 
     pub fn is_search(&self) -> bool {
@@ -147,15 +144,9 @@ impl<'a> Selection<'a> {
 
     /// `None` unless the record passes all filters and contains the search text.
     pub async fn find(&self, record: &ConsumerRecord) -> Option<Match> {
-        if self.is_tail && self.times.to_ms.is_some_and(|end| record.timestamp_ms() >= end) {
+        if !self.times.contains(record.timestamp_ms()) {
             return None;
         }
-        let matched = self.evaluate(record).await;
-        lock(&self.order).observe(record, matched.is_some());
-        matched
-    }
-
-    async fn evaluate(&self, record: &ConsumerRecord) -> Option<Match> {
         if self.has_conditions && !self.decoding.in_time(self.meets_conditions(record)).await? {
             return None;
         }
@@ -191,35 +182,33 @@ impl<'a> Selection<'a> {
 
     pub fn notes(&self) -> Notes {
         let filter::Report { notes, is_incomplete, has_mistake, .. } = self.search.report();
-        let mut texts =
-            Vec::from_iter(notes.iter().map(|note| note.replace("use --filter", "use the filter box")));
+        let mut texts = Vec::from_iter(notes.iter().map(|note| {
+            note.trim_start_matches("the result is incomplete: ")
+                .replace("use --filter", "use the filter box")
+        }));
         let mut is_incomplete = is_incomplete || has_mistake;
         // The report covers conditions and columns, unless their evaluation timed out.
         let has_columns = !self.columns().is_empty();
         let affects_results =
             !self.texts.is_empty() || self.decoding.has_timed_out() && (self.has_conditions || has_columns);
         if let Some(remark) = self.decoding.remark().filter(|_| affects_results || !is_incomplete) {
-            texts.push(if affects_results { format!("the result is incomplete: {remark}") } else { remark });
+            texts.push(remark);
             is_incomplete |= affects_results;
         }
         Notes { texts, is_incomplete }
     }
 
-    /// How out-of-order timestamps make the selected offsets differ from the time range, if they do.
-    pub fn disorder(&self) -> Option<String> {
-        lock(&self.order).finding()
+    /// The order in which a list shows records.
+    pub fn direction(&self) -> Direction {
+        let is_from_newest = self.visit.query.get("from").is_none_or(|from| from == "newest");
+        if is_from_newest { Direction::Backward } else { Direction::Forward }
     }
 
-    /// Why late records cannot be ruled out even without [`Self::disorder`].
-    pub fn time_caveat(&self) -> Option<String> {
-        lock(&self.order).caveat()
-    }
-
-    /// The offsets from the chosen start to the end time, or what an earlier page has left of them.
-    pub async fn ranges(&mut self) -> Result<(Ranges, Direction), Failure> {
+    /// The offsets from the chosen start to the end of the topic. An end time does not limit them, because a record of its range may
+    /// have arrived at any later time.
+    pub async fn ranges(&self) -> Result<Ranges, Failure> {
         let query = &self.visit.query;
         let from = query.get("from").unwrap_or("newest");
-        let direction = if from == "newest" { Direction::Backward } else { Direction::Forward };
         let (start, offset_min) = match from {
             "newest" | "start" | "time" => {
                 (self.times.from_ms.map_or(Position::Beginning, Position::Timestamp), 0)
@@ -235,34 +224,68 @@ impl<'a> Selection<'a> {
         };
         let mut ranges = self.reader.ranges(&self.partitions, start).await?;
         ranges.values_mut().for_each(|range| range.start = range.start.max(offset_min));
-        if let Some(end_ms) = self.times.to_ms {
-            let mut rest = Vec::new();
-            for (index, after) in self.reader.ranges(&self.partitions, Position::Timestamp(end_ms)).await? {
-                let Some(range) = ranges.get_mut(&index) else { continue };
-                let end = after.start.max(range.start).min(range.end);
-                rest.push((self.reader.place(index), end..range.end));
-                range.end = end;
-            }
-            let mut order = OrderCheck::new(self.times);
-            order.probe(self.reader.client, self.reader.isolation, &rest, PROBE_TIME_MAX).await;
-            self.order = Mutex::new(order);
+        Ok(ranges)
+    }
+
+    /// Ends the ranges at the first record after the end time if too many follow it, and reports that. Returns whether it did.
+    pub async fn skip_late_records(&self, ranges: &mut Ranges) -> Result<bool, Failure> {
+        let Some(end_ms) = self.times.to_ms else { return Ok(false) };
+        let later = self.reader.ranges(&self.partitions, Position::Timestamp(end_ms)).await?;
+        if offsets_count(&later) <= LATE_OFFSETS_MAX {
+            return Ok(false);
         }
-        if let Some(cursor) = query.get("cursor") {
-            resume(&mut ranges, &parse_cursor(cursor)?, direction);
+        omissions::report(format!(
+            "records that arrived late may be missing, because the last {} records of the topic were not searched",
+            count_text(offsets_count(&later))
+        ));
+        for (index, range) in ranges {
+            range.end = later.get(index).map_or(range.end, |later| later.start.min(range.end));
         }
-        Ok((ranges, direction))
+        Ok(true)
+    }
+
+    /// The parameter `cursor` of the page after this one. Partitions without a leader stay where they were.
+    pub fn next_cursor(&self, left: &Ranges, direction: Direction) -> Result<String, Failure> {
+        let mut left = left.clone();
+        if !left.is_empty() {
+            let mut unread: Ranges = self.leaderless.iter().map(|index| (*index, 0..i64::MAX)).collect();
+            self.resume(&mut unread, direction)?;
+            left.extend(unread.into_iter().filter(|(_, range)| !range.is_empty()));
+        }
+        Ok(cursor_after(&left, direction))
+    }
+
+    /// Narrows the ranges to what an earlier request has left, if there was one.
+    pub fn resume(&self, ranges: &mut Ranges, direction: Direction) -> Result<(), Failure> {
+        if let Some(cursor) = self.visit.query.get("cursor") {
+            resume(ranges, &parse_cursor(cursor)?, direction);
+        }
+        Ok(())
+    }
+}
+
+impl Notes {
+    /// Reports the notes as omissions if the result is incomplete. Returns those that are left to be shown.
+    pub fn report(self) -> Vec<String> {
+        if !self.is_incomplete {
+            return self.texts;
+        }
+        self.texts.iter().for_each(|text| omissions::report(text.trim_end_matches('.')));
+        Vec::new()
     }
 }
 
 fn time_range(query: &Fields) -> Result<TimeRange, Failure> {
-    let parse = |text| parse_timestamp_in_utc(text).map_err(Failure::bad_request);
-    let from_ms = (query.text("from") == "time").then(|| parse(query.text("at"))).transpose()?;
-    let until = Some(query.text("until").trim()).filter(|text| !text.is_empty());
-    // As milliseconds, a short number would be a time in 1970. It is more likely an offset or a year.
-    if until.is_some_and(|text| text.len() < 8 && text.parse::<i64>().is_ok()) {
-        return Err(Failure::bad_request("Enter the end time as a date or time, such as 2026-01-31 12:00."));
-    }
-    let to_ms = until.map(parse).transpose()?;
+    let parse = |text: &str| {
+        // As milliseconds, a short number would be a time in 1970. It is more likely an offset or a year.
+        if text.len() < 8 && text.parse::<i64>().is_ok() {
+            let text = format!("\"{text}\" is not a time. Enter a date or time, such as 2026-01-31 12:00.");
+            return Err(Failure::bad_request(text));
+        }
+        parse_timestamp_in_utc(text).map_err(Failure::bad_request)
+    };
+    let from_ms = (query.text("from") == "time").then(|| parse(query.text("at").trim())).transpose()?;
+    let to_ms = Some(query.text("until").trim()).filter(|text| !text.is_empty()).map(parse).transpose()?;
     if from_ms.zip(to_ms).is_some_and(|(from, to)| to <= from) {
         return Err(Failure::bad_request("The end time must be after the start time."));
     }
@@ -329,13 +352,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_implausible_end_time_is_rejected() {
+    fn an_implausible_time_is_rejected() {
         let range = |query: &str| time_range(&Fields::parse(query.as_bytes())).ok();
         assert_eq!(
             range("at=x&until=1970-01-02"),
             Some(TimeRange { from_ms: None, to_ms: Some(86_400_000) })
         );
-        for query in ["until=42", "until=soon", "from=time&at=2026-01-31&until=2026-01-31"] {
+        for query in
+            ["until=42", "from=time&at=1200", "until=soon", "from=time&at=2026-01-31&until=2026-01-31"]
+        {
             assert_eq!(range(query), None, "{query}");
         }
     }

@@ -6,18 +6,20 @@ use maud::{Markup, PreEscaped, html};
 use ottla_admin::filter::{Cell, Path};
 use ottla_admin::schemas::Part;
 use ottla_admin::units::bytes_text;
-use ottla_client_sdk::{ConsumerRecord, Isolation, Position, TimestampType, Topic};
+use ottla_client_sdk::{ConsumerRecord, Isolation, Operation, Position, TimestampType, Topic};
 
 use super::content::{Content, Decoding};
 use super::export::json_line;
 use super::read::{Limits, Reader, memory_bytes, size_bytes};
 use super::scan::{Direction, Row};
+use super::standing::{self, Standing};
 use super::view::{View, Views};
-use super::{chosen_partition, columns, payload, record_link, standing, with_views};
+use super::{UNCOMMITTED, chosen_partition, columns, payload, record_link, with_views};
 use crate::format;
 use crate::icons::Icon;
 use crate::legible;
 use crate::page::{self, Failure, Page, Section, Tone};
+use crate::permissions::Target;
 use crate::visit::{Fields, Visit};
 use crate::why::with_code;
 
@@ -54,8 +56,18 @@ pub(super) async fn download(visit: Visit) -> Result<Response, Failure> {
     Ok(([(header::CONTENT_DISPOSITION, file)], bytes).into_response())
 }
 
-/// The record that `fields` name by topic, partition and offset.
+/// The record that `fields` name by topic, partition and offset. It must be committed, unless they ask for uncommitted ones.
 pub(super) async fn find(visit: &Visit, fields: &Fields) -> Result<ConsumerRecord, Failure> {
+    let (record, standing) = find_any(visit, fields).await?;
+    match standing.filter(|_| fields.get(UNCOMMITTED).is_none()) {
+        Some(standing) => {
+            Err(Failure::not_found(format!("This record is not committed. {}", standing.meaning())))
+        }
+        None => Ok(record),
+    }
+}
+
+async fn find_any(visit: &Visit, fields: &Fields) -> Result<(ConsumerRecord, Option<Standing>), Failure> {
     let (topic, partition, offset) = location(visit, fields).await?;
     let reader = Reader { client: &visit.client, topic: &topic.name, isolation: Isolation::Uncommitted };
     let ranges = reader.ranges(&[partition], Position::Beginning).await?;
@@ -63,11 +75,14 @@ pub(super) async fn find(visit: &Visit, fields: &Fields) -> Result<ConsumerRecor
         true => reader.one(partition, offset).await?,
         false => None,
     };
-    record.ok_or_else(|| {
+    let record = record.ok_or_else(|| {
         Failure::not_found(
             "There is no record at this offset. It was deleted, has not been written yet, or is a transaction marker. Click \"Records from here\" to see the next record.",
         )
-    })
+    })?;
+    let mut row = Row::of(&record, ());
+    standing::mark(&reader, std::slice::from_mut(&mut row)).await;
+    Ok((record, row.standing))
 }
 
 pub(super) async fn show_next(visit: Visit) -> Result<Redirect, Failure> {
@@ -94,6 +109,7 @@ pub(crate) async fn next_committed(visit: &Visit) -> Result<(i32, i64), Failure>
 
 async fn location(visit: &Visit, fields: &Fields) -> Result<(Topic, i32, i64), Failure> {
     let topic = visit.admin().describe_topic(fields.required("topic")?).await?;
+    visit.require("Reading records", Operation::Read, Target::Topic(&topic.name)).await?;
     let place = chosen_partition(fields, &topic)?.zip(fields.number("offset")?);
     let (partition, offset) =
         place.ok_or_else(|| Failure::bad_request("Specify a partition and an offset."))?;
@@ -101,12 +117,17 @@ async fn location(visit: &Visit, fields: &Fields) -> Result<(Topic, i32, i64), F
 }
 
 async fn details(visit: &Visit) -> Result<Markup, Failure> {
-    let (views, record) = (Views::of(&visit.query)?, &find(visit, &visit.query).await?);
-    let reader = Reader { client: &visit.client, topic: record.topic(), isolation: Isolation::Uncommitted };
+    let (views, (record, standing)) = (Views::of(&visit.query)?, find_any(visit, &visit.query).await?);
+    let record = &record;
+    if let Some(standing) = standing.filter(|_| visit.query.get(UNCOMMITTED).is_none()) {
+        let content = html! {
+            strong { "This record is not committed. " } (standing.meaning()) " "
+            a href=(visit.link_with(&[(UNCOMMITTED, "on")])) { "Show it anyway" }
+        };
+        return Ok(page::notice(Tone::Warn, content));
+    }
     let decoding = Decoding::new(visit, views);
     let (contents, fields) = (decoding.of(record).await, decoding.fields(record).await);
-    let mut row = Row::of(record, ());
-    standing::mark(&reader, std::slice::from_mut(&mut row)).await;
 
     let remark = decoding.remark().filter(|_| contents.key.trouble().or(contents.value.trouble()).is_none());
     let clock = if record.timestamp_type() == TimestampType::CreateTime { "producer" } else { "broker" };
@@ -116,9 +137,9 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
             dd { (format::time(record.timestamp_ms())) span.muted { " · " (record.timestamp_ms()) " · set by the " (clock) } }
             dt { "Size" }
             dd { (bytes_text(size_bytes(record) as i64)) }
-            @if row.transaction_producer_id.is_some() {
+            @if record.transaction_producer_id().is_some() {
                 dt { "Transaction" }
-                dd { @if let Some(standing) = row.standing { (standing.badge()) " " (standing.meaning()) } @else { "Committed" } }
+                dd { @if let Some(standing) = standing { (standing.badge()) " " (standing.meaning()) } @else { "Committed" } }
             }
         }
     };
@@ -154,7 +175,7 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
                     span.spacer {}
                     button.small type="button" data-copy="line" { "Copy record" }
                 }
-                pre.record-line id="line" tabindex="0" { (legible::json(&json_line(record, &contents, row.standing))) }
+                pre.record-line id="line" tabindex="0" { (legible::json(&json_line(record, &contents, standing))) }
             }))
         }
         @if !visit.read_only { (page::card("Send again", again(visit))) }
@@ -178,8 +199,9 @@ fn field_list(visit: &Visit, topic: &str, fields: &[(Path, Cell)]) -> Markup {
 }
 
 /// The parameters that name the record of this page.
-fn place(visit: &Visit) -> [(&str, &str); 3] {
-    ["topic", "partition", "offset"].map(|name| (name, visit.query.text(name)))
+fn place(visit: &Visit) -> Vec<(&str, &str)> {
+    let names = ["topic", "partition", "offset", UNCOMMITTED];
+    names.into_iter().filter_map(|name| Some((name, visit.query.get(name)?))).collect()
 }
 
 fn again(visit: &Visit) -> Markup {

@@ -15,7 +15,11 @@ const LINKS_MAX: usize = 200;
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let (name, registry) = (visit.query.required("name")?, &visit.registry);
-    let topic = async { briefly(PATIENCE, visit.admin().describe_topic(topic_of(name)?)).await };
+    let topic = async {
+        // Asking for a topic that is missing or hidden would be recorded as an error.
+        let (wanted, topics) = (topic_of(name)?, briefly(PATIENCE, visit.admin().list_topics()).await?);
+        topics.into_iter().find(|topic| topic.name == wanted)
+    };
     let (all, live, compatibility, mode, topic) = tokio::join!(
         registry.versions(name, true),
         registry.versions(name, false),

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use maud::html;
 use ottla_admin::lag::{self, ConsumedPartition, Lag};
 use ottla_admin::lookups::{Lookups, PATIENCE};
+use ottla_admin::omissions;
 use ottla_admin::units::count_text;
 use ottla_client_sdk::GroupListing;
 
 use super::{Tab, frame};
-use crate::groups::{LOOKED_UP_MAX, Stuck, lag_cell, live_first, type_name};
+use crate::groups::{LOOKED_UP_MAX, Marks, lag_cell, live_first, type_name};
 use crate::listing::{self, Listing};
 use crate::page::{self, Failure, Page, Tone};
 use crate::table::{Key, Table};
@@ -33,10 +34,16 @@ impl Consumer<'_> {
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let (admin, name) = (visit.admin(), visit.query.required("name")?);
     let topic = admin.describe_topic(name).await?;
-    let (all, stuck) = tokio::join!(admin.list_groups(), Stuck::ask(&admin));
+    let (all, marks) = tokio::join!(admin.list_groups(), Marks::ask(&admin));
     let all = live_first(all?);
     let mut groups: Vec<_> = all.iter().filter(|group| listing::is_found(&visit, &group.id)).collect();
-    let found_count = groups.len();
+    if groups.len() > LOOKED_UP_MAX {
+        omissions::report(format!(
+            "only {} of {} groups were checked, beginning with those that have members; search by name to find others",
+            count_text(LOOKED_UP_MAX as i64),
+            count_text(groups.len() as i64)
+        ));
+    }
     groups.truncate(LOOKED_UP_MAX);
     let mut lookups = Lookups::partial(&admin, PATIENCE);
     let mut listed = lag::of_groups_in(&mut lookups, &groups, |place| place.topic == topic.name).await?;
@@ -54,7 +61,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     listing.sort(|one| {
         [
             one.group.id.as_str().into(),
-            stuck.key(one.group),
+            marks.key(one.group),
             type_name(one.group.group_type, &one.group.protocol_type).into(),
             one.members().into(),
             one.partitions.len().into(),
@@ -66,7 +73,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
         @for one in listing.shown() {
             tr {
                 td { (visit.group_link(&one.group.id)) }
-                (stuck.cell(one.group))
+                (marks.cell(one.group))
                 td.minor { (type_name(one.group.group_type, &one.group.protocol_type)) }
                 td.num.minor { (one.members()) }
                 td.num.minor { (one.partitions.len()) " of " (topic.partitions.len()) }
@@ -84,11 +91,8 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let body = html! {
         (listing.render("consumers", hint, rows))
         div.stack #gaps data-filtered {
-            @if found_count > LOOKED_UP_MAX {
-                (page::notice(Tone::Warn, html! { "Only the first " (count_text(LOOKED_UP_MAX as i64)) " of " (count_text(found_count as i64)) " groups were checked, beginning with those that have members. Search by name to find others." }))
-            }
             @for (what, why) in &lookups.gaps { (page::notice(Tone::Warn, html! { "Some " (what) " are missing: " (why) })) }
-            (stuck.gap())
+            (marks.gap())
             p.muted.small { "Members and lag refer to this topic only. Consumers that neither join a group nor commit offsets are not listed." }
         }
     };

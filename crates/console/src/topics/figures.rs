@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use maud::{Markup, html};
 use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
+use ottla_admin::omissions;
 use ottla_admin::tiers::{RemoteSizes, remote_sizes};
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{
@@ -39,7 +40,7 @@ impl Figures {
         }
         if leaders.len() > PARTITIONS_MAX {
             let most = count_text(PARTITIONS_MAX as i64);
-            figures.gaps.push(format!("Record counts are only available for the first {most} partitions."));
+            omissions::report(format!("record counts are only available for the first {most} partitions"));
         }
         let (mut asked, mut lookups) = (Leaders::default(), Lookups::partial(admin, PATIENCE));
         for (place, leader) in leaders.iter().take(PARTITIONS_MAX) {
@@ -61,7 +62,11 @@ impl Figures {
                         .extend(replicas.filter(|(place, _)| leaders.get(place) == Some(&directory.broker)));
                 }
             }
-            failed => figures.gaps.push(without_sizes(failed.ok().and_then(Result::err))),
+            Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                figures.gaps.push("Sizes require the Describe permission on the cluster.".to_owned());
+            }
+            Ok(Err(error)) => omissions::report(format!("sizes are unknown: {error}")),
+            Err(_elapsed) => omissions::report("sizes are unknown, because a broker did not respond in time"),
         }
         figures
     }
@@ -117,17 +122,6 @@ async fn offsets(
         Some((place, start.offset..end.offset))
     };
     Ok(starts.into_iter().filter_map(range).collect())
-}
-
-/// `error` is `None` if the time was up.
-fn without_sizes(error: Option<Error>) -> String {
-    match error {
-        Some(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            "Sizes are unknown: they require the Describe permission on the cluster.".to_owned()
-        }
-        Some(error) => format!("Sizes are unknown: {error}."),
-        None => "Sizes are unknown: a broker did not respond in time.".to_owned(),
-    }
 }
 
 #[cfg(test)]

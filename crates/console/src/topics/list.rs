@@ -17,7 +17,9 @@ use crate::visit::Visit;
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
-    let all = admin.list_topics().await?;
+    let state = visit.cluster_state().await;
+    let mut all = state.metadata_source(&admin).list_topics().await?;
+    all.iter_mut().for_each(|topic| state.correct(topic));
     let shows_internal = visit.query.get("internal").is_some();
     let internal_count =
         all.iter().filter(|topic| topic.is_internal && listing::is_found(&visit, &topic.name)).count();

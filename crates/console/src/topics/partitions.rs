@@ -1,5 +1,6 @@
 //! A topic's traffic and partitions, and adding some.
 
+use std::collections::BTreeMap;
 use std::slice;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use ottla_admin::growth::{self, GrownTopic};
 use ottla_admin::units::count_text;
-use ottla_client_sdk::{Partition, Topic};
+use ottla_client_sdk::{Operation, Partition, Topic};
 use tokio::time::{sleep, timeout};
 
 use super::figures::{Figures, or_unknown};
@@ -16,6 +17,7 @@ use super::{
 };
 use crate::format;
 use crate::page::{self, Failure, Page, Paging, Tone};
+use crate::permissions::Target;
 use crate::table::Table;
 use crate::visit::{Fields, Visit};
 use crate::why::with_code;
@@ -38,10 +40,17 @@ const HEADERS: [&str; 9] = [
 
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let admin = visit.admin();
-    let topic = admin.describe_topic(visit.query.required("name")?).await?;
+    let state = visit.cluster_state().await;
+    let mut topic = state.metadata_source(&admin).describe_topic(visit.query.required("name")?).await?;
+    state.correct(&mut topic);
     let topics = [&topic];
     let (figures, charts) = tokio::join!(Figures::of(&admin, &topics), traffic::charts(&visit, &topic));
-    let tiered = ottla_admin::tiers::of(&admin, &topic, &figures.remote_sizes).await;
+    let may_be_tiered = figures.remote_sizes.keys().any(|place| place.topic == topic.name)
+        || visit.may(Operation::DescribeConfigs, Target::Topic(&topic.name)).await;
+    let tiered = match may_be_tiered {
+        true => ottla_admin::tiers::of(&admin, &topic, &figures.remote_sizes).await,
+        false => BTreeMap::new(),
+    };
     let table = Table::new(&visit, HEADERS);
     let mut partitions: Vec<&Partition> = topic.partitions.iter().collect();
     table.sort(&mut partitions, |partition| {

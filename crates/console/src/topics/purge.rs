@@ -4,12 +4,14 @@ use axum::response::Response;
 use maud::{Markup, html};
 use ottla_admin::copies;
 use ottla_admin::purge::{self, Compaction};
-use ottla_client_sdk::{Topic, TopicPartition};
+use ottla_client_sdk::{Operation, Topic, TopicPartition};
 
 use super::figures::Figures;
+use super::safeguards::Safeguards;
 use super::{confirmation, confirmed_name, form_card, question};
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Tone};
+use crate::permissions::Target;
 use crate::records::{chosen_partition, partition_input};
 use crate::visit::Visit;
 
@@ -21,7 +23,11 @@ pub(super) async fn ask(visit: Visit) -> Result<Page, Failure> {
     let (admin, name) = (visit.admin(), visit.query.required("name")?);
     let topic = admin.describe_topic(name).await?;
     let topics = [&topic];
-    let (figures, compaction) = tokio::join!(Figures::of(&admin, &topics), Compaction::of(&admin, name));
+    let figures = Figures::of(&admin, &topics).await;
+    let compaction = match visit.may(Operation::DescribeConfigs, Target::Topic(name)).await {
+        true => Compaction::of(&admin, name).await,
+        false => None,
+    };
     let content = match obstacle(&visit, &topic, compaction).await {
         None => form(&visit, &topic, compaction),
         Some(obstacle) => html! {
@@ -47,7 +53,7 @@ async fn obstacle(visit: &Visit, topic: &Topic, compaction: Option<Compaction>) 
         Some("This is an internal topic and cannot be purged.".to_owned())
     } else if let Some(closure) = copies::closed(&visit.admin()).await.get(topic.name.as_str()) {
         Some(format!("This topic is read-only and cannot be purged. {}", closure.meaning()))
-    } else if purge::is_protected(&visit.admin(), &topic.name).await {
+    } else if Safeguards::of(visit, &topic.name).await.is_protected() {
         Some(format!(
             "This topic is protected and cannot be purged. To remove the protection, set {} to false.",
             purge::PROTECTION

@@ -3,9 +3,10 @@
 use maud::{Markup, html};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::purge::PROTECTION;
-use ottla_client_sdk::Resource;
+use ottla_client_sdk::{Operation, Resource};
 
 use crate::page::{self, Tone};
+use crate::permissions::Target;
 use crate::visit::Visit;
 
 pub(super) const PROTECTED: &str = "This topic is protected. It cannot be deleted or purged until ottla.deletion.protection is set to false.";
@@ -37,6 +38,9 @@ pub(super) struct Safeguards(Vec<(&'static str, &'static str, &'static str, &'st
 
 impl Safeguards {
     pub async fn of(visit: &Visit, topic: &str) -> Safeguards {
+        if !visit.may(Operation::DescribeConfigs, Target::Topic(topic)).await {
+            return Safeguards(Vec::new());
+        }
         let resource = Resource::Topic(topic.to_owned());
         let entries = briefly(PATIENCE, visit.admin().describe_configs(&resource)).await.unwrap_or_default();
         let value_of = |key: &str| entries.iter().find(|entry| entry.key == key)?.value.as_deref();

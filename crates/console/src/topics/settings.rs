@@ -2,9 +2,8 @@
 
 use axum::response::Response;
 use maud::html;
-use ottla_admin::purge::is_protected;
 
-use super::safeguards::PROTECTED;
+use super::safeguards::{PROTECTED, Safeguards};
 use super::{Tab, confirmation, confirmed_name, frame};
 use crate::icons::Icon;
 use crate::page::{self, Failure, Page, Tone};
@@ -14,16 +13,15 @@ use crate::visit::Visit;
 pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let name = visit.query.required("name")?;
     let topic = visit.admin().describe_topic(name).await?;
-    let admin = visit.admin();
-    let (settings, is_protected) =
-        tokio::join!(settings::cards(&visit, Owner::Topic(name)), is_protected(&admin, name));
+    let (settings, safeguards) =
+        tokio::join!(settings::cards(&visit, Owner::Topic(name)), Safeguards::of(&visit, name));
     let delete = html! {
         (confirmation(visit.typed("/topic/delete"), name, "All records in the topic will be deleted. This cannot be undone."))
         div.row { button.danger { (Icon::Trash) "Delete topic" } }
     };
     let body = html! {
         (settings)
-        @if is_protected { (page::notice(Tone::Info, html! { (PROTECTED) })) }
+        @if safeguards.is_protected() { (page::notice(Tone::Info, html! { (PROTECTED) })) }
         @else if !visit.read_only { (page::card("Delete this topic", visit.post("/topic/delete", delete))) }
     };
     Ok(frame(&visit, &topic, Tab::Settings, body).await)
