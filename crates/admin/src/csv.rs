@@ -9,6 +9,15 @@ const FORMULA_SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'
 
 /// Null is an empty cell, whereas an empty string has quotes.
 pub fn cell(cell: &Cell) -> String {
+    cell_with(cell, text_cell)
+}
+
+/// Like [`cell`], but text is never truncated, and keeps its control characters.
+pub fn whole_cell(cell: &Cell) -> String {
+    cell_with(cell, |text| quoted(text, true))
+}
+
+fn cell_with(cell: &Cell, text_cell: fn(&str) -> String) -> String {
     match cell {
         Cell::Null | Cell::Bool(_) => cell.text().to_owned(),
         Cell::Number(text) if text.ends_with(|last: char| last.is_ascii_digit()) => text.clone(),
@@ -29,7 +38,13 @@ pub fn is_altered(cell: &Cell) -> bool {
 ///
 /// Where lists are separated by semicolons or tabs, the quotes mean nothing, and a cell also begins after these and after a line break.
 pub fn text_cell(text: &str) -> String {
-    let is_formula = text.starts_with(['\t', '\r', '\n']) || text.trim_start().starts_with(FORMULA_SIGNS);
+    quoted(text, false)
+}
+
+fn quoted(text: &str, is_whole: bool) -> String {
+    let is_blank = |sign: char| sign.is_whitespace() || sign.is_control();
+    let is_formula =
+        text.starts_with(['\t', '\r', '\n']) || text.trim_start_matches(is_blank).starts_with(FORMULA_SIGNS);
     let (mut cell, mut units) = (String::from(if is_formula { "\"'" } else { "\"" }), 0);
     let mut may_begin_cell = false;
     for sign in text.chars() {
@@ -37,14 +52,14 @@ pub fn text_cell(text: &str) -> String {
             cell.push('\'');
             units += 1;
         }
-        may_begin_cell = matches!(sign, ';' | '\t' | '\r' | '\n')
-            || (may_begin_cell && (sign == '"' || sign.is_whitespace()));
+        may_begin_cell =
+            matches!(sign, ';' | '\t' | '\r' | '\n') || (may_begin_cell && (sign == '"' || is_blank(sign)));
         units += sign.len_utf16();
         match sign {
-            _ if units > CELL_UNITS_MAX => return cell + CUT_ENDING,
+            _ if !is_whole && units > CELL_UNITS_MAX => return cell + CUT_ENDING,
             '"' => cell.push_str("\"\""),
             '\t' | '\r' | '\n' => cell.push(sign),
-            _ if sign.is_control() => cell.push(char::REPLACEMENT_CHARACTER),
+            _ if !is_whole && sign.is_control() => cell.push(char::REPLACEMENT_CHARACTER),
             _ => cell.push(sign),
         }
     }
@@ -86,6 +101,12 @@ mod tests {
             Cell::Number("-inf".into()),
         ];
         assert_eq!(cells.each_ref().map(cell), ["", "\"\"", "-1.50", "\"'-inf\""]);
+    }
+
+    #[test]
+    fn a_whole_cell_loses_nothing() {
+        let text = format!("\0={}", "a".repeat(40_000));
+        assert_eq!(whole_cell(&Cell::Text(text.clone())), format!("\"'{text}\""));
     }
 
     #[test]

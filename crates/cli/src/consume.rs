@@ -1,11 +1,13 @@
 //! `ottla consume`: its options, and the choice of how to read records.
 
 mod decoding;
+mod ends;
 mod fields;
 mod format;
 mod idle;
 mod latest;
 mod member;
+mod output;
 mod partitions;
 mod pending;
 mod printer;
@@ -19,11 +21,11 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
+use ottla_admin::time_range::TimeRange;
 use ottla_admin::units;
 use ottla_client_sdk::Isolation;
 
 use crate::arguments::{self, Partitions};
-use crate::failure::UNHEALTHY;
 use crate::patterns;
 use crate::schema::local::SchemaFileArgs;
 use crate::search::FilterArgs;
@@ -35,6 +37,9 @@ use printer::RecordPrinter;
 
 /// How often to check what causes no event: ends that were reached without a record, idleness, and buffered output.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The size of a fetch that searches for the start or the end of a range, and in how many partitions to search at a time.
+const FETCH_BYTES_MAX: usize = 1 << 20;
+const SEARCHES_AT_ONCE_MAX: usize = 16;
 /// With these options, the last record that is read of a key may not be its current value.
 const NOT_WITH_LATEST: [&str; 5] = ["follow", "group", "share", "idle_exit", "uncommitted"];
 
@@ -69,25 +74,25 @@ pub struct ConsumeArgs {
     regex: bool,
     /// Where to start reading [default: beginning]. With --group, only beginning and end are allowed, and they apply to
     /// partitions without a committed offset
-    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Where to start reading [default: beginning]. With --group, only beginning and end are allowed, and they apply to partitions without a committed offset. Accepts {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("Where to start reading [default: beginning]. With --group, only beginning and end are allowed, and they apply to partitions without a committed offset. With a time, older records are left out. Accepts {OFFSET_SPEC_FORMS}"))]
     from: Option<OffsetSpec>,
     /// Starts at the last COUNT records of each partition. Unlike --from -COUNT, it does not count transaction markers, aborted records or
     /// records that compaction has removed
     #[arg(long, value_name = "COUNT", value_parser = tail::parse_count, conflicts_with_all = ["from", "group", "share"])]
     tail: Option<u64>,
     /// Where to stop reading, exclusive [default: the current end]
-    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, conflicts_with_all = ["follow", "group"], long_help = format!("Where to stop reading, exclusive [default: the current end]. Accepts {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse_offset_spec, conflicts_with_all = ["follow", "group"], long_help = format!("Where to stop reading, exclusive [default: the current end]. With a time, the rest of the log is searched for records that arrived late, unless the topic uses LogAppendTime. Accepts {OFFSET_SPEC_FORMS}"))]
     to: Option<OffsetSpec>,
     /// Waits for new records until Ctrl-C
     #[arg(short, long)]
     follow: bool,
-    /// Reads as a member of this consumer group and commits offsets, until Ctrl-C
+    /// Reads as a member of this consumer group and commits offsets, until Ctrl-C. Records that are still unread in a pipe are not committed
     #[arg(short, long, value_name = "ID", conflicts_with = "FilterArgs")]
     group: Option<String>,
     /// The rebalance protocol for --group [default: classic]
     #[arg(long, value_name = "NAME", requires = "group", conflicts_with = "share")]
     group_protocol: Option<Protocol>,
-    /// Reads as a member of this share group and acknowledges each printed record, until Ctrl-C. The group's
+    /// Reads as a member of this share group and acknowledges each record once the output has been read, until Ctrl-C. The group's
     /// share.auto.offset.reset setting determines where a new group starts (at the end by default)
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "from", "to", "partitions", "uncommitted", "FilterArgs"])]
     share: Option<String>,
@@ -98,7 +103,7 @@ pub struct ConsumeArgs {
     #[arg(short = 'n', long, value_parser = units::parse_count)]
     count: Option<u64>,
     /// Exits when no record has arrived for this long; in a group, the timer starts with the first assignment. Time in which a quota
-    /// throttles the command does not count
+    /// throttles the command does not count. Without --follow, --group or --share, the exit code is 1 if this cuts the range short
     #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
     idle_exit: Option<Duration>,
     /// Output template with the placeholders {topic}, {partition}, {offset}, {timestamp}, {key}, {value}, {headers}; {value} by
@@ -120,11 +125,11 @@ pub struct ConsumeArgs {
     /// Prints the fields of --select as CSV with a header row, regardless of --output
     #[arg(long, requires = "select", conflicts_with_all = ["format", "kcat_format", "key_separator"])]
     csv: bool,
-    /// Prints only the last committed record of each key, and omits deleted keys. Filters apply to that record
+    /// Prints only the last committed record of each key, and omits deleted keys. Keys with a schema and JSON keys are compared by their
+    /// values. Filters apply to that record
     #[arg(long, conflicts_with_all = NOT_WITH_LATEST)]
     latest: bool,
-    /// Makes --latest follow the rules of `table sync --upsert`: keys with a schema are compared by their values, and
-    /// Debezium's deletions and truncations remove keys
+    /// Makes --latest follow the rules of `table sync --upsert`: Debezium's deletions and truncations remove keys
     #[arg(long, requires = "latest", conflicts_with_all = NOT_WITH_LATEST)]
     changes: bool,
     /// Memory limit for the records that --latest keeps; if they need more, the command fails and prints none
@@ -200,19 +205,24 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
     let unavailable = printer.unavailable.take();
     // The notes also apply to the records that were printed before an error.
     let ended = printer.end(read.is_ok());
-    let (is_interrupted, is_incomplete) = (read?, ended?);
+    let is_interrupted = read?;
+    ended?;
     if let Some(unavailable) = unavailable {
         bail!(unavailable);
     }
     if is_interrupted && !args.is_endless() {
         return Ok(interrupted("the requested range was not read to its end"));
     }
-    Ok(if is_incomplete { ExitCode::from(UNHEALTHY) } else { ExitCode::SUCCESS })
+    Ok(ExitCode::SUCCESS)
 }
 
 impl ConsumeArgs {
     fn isolation(&self) -> Isolation {
         if self.uncommitted { Isolation::Uncommitted } else { Isolation::Committed }
+    }
+
+    fn times(&self) -> TimeRange {
+        TimeRange::of(self.from, self.to)
     }
 
     fn waits_for_records(&self) -> bool {

@@ -42,19 +42,19 @@ impl FilterArgs {
 /// Prints the notes of a search, and on a terminal the number of matches. Returns true if the result is
 /// incomplete.
 pub fn report(search: &Search) -> bool {
+    report_matches(search);
+    let report = search.report();
+    report.notes.iter().for_each(|note| remark(&format!("ottla: {note}")));
+    report.is_incomplete
+}
+
+/// Prints the number of matches on a terminal.
+pub fn report_matches(search: &Search) {
     if std::io::stderr().is_terminal() {
         let report = search.report();
         let searched = counted(count_text(report.searched), "record");
         remark(&format!("{} of {searched} matched", count_text(report.matched)));
     }
-    report_notes(search)
-}
-
-/// Like [`report`], without the number of matches.
-pub fn report_notes(search: &Search) -> bool {
-    let report = search.report();
-    report.notes.iter().for_each(|note| remark(&format!("ottla: {note}")));
-    report.is_incomplete
 }
 
 /// Reports timestamps that are or may be out of order, with the option that selects the exact time range.

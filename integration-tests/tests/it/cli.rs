@@ -138,7 +138,7 @@ fn reading_begins_and_ends_where_it_is_told_to() {
 }
 
 #[test]
-fn what_is_deleted_before_it_is_read_is_passed_over() {
+fn what_is_deleted_before_it_is_read_is_an_omission() {
     let broker = Broker::start_default();
     said(&broker, &["topic", "create", "t"]);
     // More than the command prefetches and the buffers and the pipe can hold.
@@ -152,7 +152,9 @@ fn what_is_deleted_before_it_is_read_is_passed_over() {
     let lines = lines_of(Some(output));
     let rest = std::iter::from_fn(|| lines.recv_timeout(TIMEOUT).ok());
     let rest: Vec<usize> = rest.map(|line| line.parse().expect("a number")).collect();
-    assert_eq!(end_of(&mut child), Some(0));
+    assert_eq!(end_of(&mut child), Some(1));
+    assert!(errors_of(&mut child).contains("to 9989 were deleted before they were read"));
+    assert_eq!(run(&broker, &["consume", "t", "--from", "5"]).status.code(), Some(1));
     assert!(rest.len() < 9_999, "all was read before it was deleted");
     assert!(rest.ends_with(&(9_990..10_000).collect::<Vec<usize>>()), "{:?}", rest.last());
 }

@@ -74,10 +74,6 @@ impl Coverage {
         self.roots.iter().any(|one| one.root == Root::Value && !is_sampled(one.examined + 1))
     }
 
-    pub fn has_decoded_value(&self) -> bool {
-        self.roots.iter().any(|one| one.root == Root::Value && one.examined > 0)
-    }
-
     pub fn observe(&mut self, row: &Row<'_>) {
         for one in &mut self.ambiguous {
             one.is_found = one.is_found || row.has(&one.field);
@@ -203,9 +199,7 @@ impl RootCoverage {
             (Some((nearest, false)), None) => (format!("; the nearest is \"{nearest}\""), false),
             (None, None) => (String::new(), false),
         };
-        // A rare field can resemble another one, and scripts rely on `--where` and `--header` succeeding then.
-        let is_incomplete = is_mistake && !path.is_simple;
-        Note { text: format!("{subject}{advice}"), subject, is_mistake, is_incomplete }
+        Note { text: format!("{subject}{advice}"), subject, is_mistake, is_incomplete: is_mistake }
     }
 
     /// The nearest existing path, and whether it is so close that the missing one is probably a mistake.

@@ -49,7 +49,8 @@ impl Note {
     }
 
     pub fn printable(&self) -> String {
-        escaped(&self.text).into_owned()
+        let prefix = if self.is_incomplete && !self.is_mistake { "the result is incomplete: " } else { "" };
+        format!("{prefix}{}", escaped(&self.text))
     }
 }
 
@@ -57,7 +58,7 @@ impl Note {
 #[derive(Default)]
 pub(super) struct Failures {
     pub count: i64,
-    /// One of them makes the result incomplete, regardless of the other records.
+    /// One of them was left out, which makes the result incomplete.
     is_severe: bool,
     /// The location and reason of the first one, or of the first severe one.
     example: String,
@@ -77,15 +78,13 @@ impl Failures {
         usize::from(self.count > 0) + usize::from(self.is_severe)
     }
 
-    /// `action` completes "could not be". `has_succeeded` tells whether it worked for any record.
-    pub fn note(&self, total: i64, action: &str, has_succeeded: bool) -> Option<Note> {
+    /// `action` completes "could not be".
+    pub fn note(&self, total: i64, action: &str) -> Option<Note> {
         (self.count > 0).then(|| {
-            let is_incomplete = self.is_severe || !has_succeeded;
-            let prefix = if is_incomplete { "the result is incomplete: " } else { "" };
             let (count, total) = (count_text(self.count), counted(count_text(total), "record"));
             let lead = if self.count > 1 { "for example " } else { "" };
-            let text = format!("{prefix}{count} of {total} could not be {action} ({lead}{})", self.example);
-            Note { subject: self.example.clone(), text, is_mistake: false, is_incomplete }
+            let text = format!("{count} of {total} could not be {action} ({lead}{})", self.example);
+            Note { subject: self.example.clone(), text, is_mistake: false, is_incomplete: self.is_severe }
         })
     }
 }

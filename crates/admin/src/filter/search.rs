@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ottla_client_sdk::ConsumerRecord;
+use ottla_protocol::text::escaped;
 
 use super::cell::{Cell, json_string};
 use super::compare::Assumption;
@@ -15,6 +16,7 @@ use super::projection::Projection;
 use super::report::{Failures, Note, Report};
 use super::row::{Content, Payload, Row, Undecoded};
 use super::{Condition, Filter};
+use crate::omissions;
 use crate::schemas::{Decoder, Part};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,10 +145,10 @@ impl Search {
                 break;
             }
             let Some(problem) = outcome.problem else { continue };
-            if !clause.matches_despite(problem) {
+            let is_severe = !clause.matches_despite(problem);
+            if is_severe {
                 verdict = Verdict::Undecided;
             }
-            let is_severe = clause.is_severe(problem, row);
             if worst.is_none_or(|(_, _, was_severe): (_, _, bool)| is_severe && !was_severe) {
                 worst = Some((index, problem, is_severe));
             }
@@ -154,9 +156,7 @@ impl Search {
         match worst {
             None => {}
             Some(_) if is_pending && self.filter_needs.value => return None,
-            Some((_, Problem::Undecoded(root), is_severe)) => {
-                tally.filtered.add_undecoded(row, root, is_severe)
-            }
+            Some((_, Problem::Undecoded(root), _)) => tally.filtered.add_undecoded(row, root),
             Some((index, Problem::Uncompared { predicate, found }, is_severe)) => {
                 tally.failed_clauses.insert(index);
                 tally.uncompared.add(row, is_severe, || {
@@ -199,7 +199,7 @@ impl Search {
         let selected = &mut self.tally().selected;
         selected.add(row);
         if let Some(root) = undecoded {
-            selected.add_undecoded(row, root, true);
+            selected.add_undecoded(row, root);
         }
         cells
     }
@@ -243,6 +243,17 @@ impl Search {
         }
     }
 
+    /// Reports what makes the result incomplete as omissions, and returns the other notes.
+    pub fn report_omissions(&self) -> Vec<String> {
+        let (mut notes, mut subjects) = (self.notes(&self.tally(), false), BTreeSet::new());
+        for note in notes.iter().filter(|note| note.is_incomplete) {
+            subjects.insert(note.subject.clone());
+            omissions::report(escaped(&note.text));
+        }
+        notes.retain(|note| subjects.insert(note.subject.clone()));
+        notes.iter().map(Note::printable).collect()
+    }
+
     fn notes(&self, tally: &Tally, is_early: bool) -> Vec<Note> {
         let Tally { filtered, selected, observations, .. } = tally;
         let mut notes = Vec::new();
@@ -263,18 +274,13 @@ impl Search {
             let text = "values have Protobuf fields that are not in their schema; check that it is the right schema and message";
             notes.push(Note::new(text.to_owned(), false));
         }
-        let futile =
-            Vec::from_iter(tally.failed_clauses.iter().filter(|index| !observations[**index].has_compared));
-        let leaves_out = futile.iter().any(|index| !self.clauses[**index].is_negated());
-        let uncompared = tally.uncompared.note(filtered.records, "compared", is_early || !leaves_out);
-        let matches_all = futile.iter().any(|index| self.clauses[**index].is_negated());
+        let is_futile =
+            |index: &usize| self.clauses[*index].is_negated() && !observations[*index].has_compared;
+        let matches_all = tally.failed_clauses.iter().any(is_futile);
+        let uncompared = tally.uncompared.note(filtered.records, "compared");
         notes.extend(uncompared.map(|note| Note { is_mistake: matches_all, ..note }));
-        notes.extend(filtered.undecoded.note(
-            filtered.records,
-            "decoded",
-            is_early || filtered.coverage.has_decoded_value(),
-        ));
-        notes.extend(selected.undecoded.note(selected.records, "decoded to select fields", false));
+        notes.extend(filtered.undecoded.note(filtered.records, "decoded"));
+        notes.extend(selected.undecoded.note(selected.records, "decoded to select fields"));
         notes
     }
 
@@ -291,13 +297,6 @@ impl Clause {
 
     fn is_negated(&self) -> bool {
         self.condition.as_ref().is_some_and(Condition::is_negated)
-    }
-
-    /// Whether one such record makes the result incomplete. Scripts rely on `--where`, `--header` and `--key`
-    /// succeeding on a topic in which some records have another format.
-    fn is_severe(&self, problem: Problem<'_>, row: &Row<'_>) -> bool {
-        self.condition.is_none()
-            || matches!(problem, Problem::Undecoded(root) if matches!(row.payload(root).content, Content::Failed(_)))
     }
 }
 
@@ -320,10 +319,9 @@ impl Stage {
         self.coverage.observe(row);
     }
 
-    fn add_undecoded(&mut self, row: &Row<'_>, root: Root, is_severe: bool) {
-        self.undecoded.add(row, is_severe, || {
-            format!("cannot read the {}: {}", root.name(), row.payload(root).problem())
-        });
+    fn add_undecoded(&mut self, row: &Row<'_>, root: Root) {
+        self.undecoded
+            .add(row, true, || format!("cannot read the {}: {}", root.name(), row.payload(root).problem()));
     }
 
     fn needs_sample(&self) -> bool {

@@ -415,15 +415,15 @@ fn likely_mistakes_are_reported() {
         (field("status=War and Peace"), false, "looks like an expression"),
         (field("status!='PAID'"), true, "including its quotes"),
         (field("status=PA*"), false, "looks like a pattern"),
-        (field("value.status=PAID"), false, r#"did you mean "status"?"#),
-        (field("city=Oslo"), false, r#"did you mean "to.city"?"#),
+        (field("value.status=PAID"), true, r#"did you mean "status"?"#),
+        (field("city=Oslo"), true, r#"did you mean "to.city"?"#),
         (sql("city = 'Oslo'"), true, r#"did you mean "to.city"?"#),
         (sql("header.by = 'a'"), false, "record.headers"),
         (sql("status = 'paid'"), false, "differs only in case"),
         (sql("status in ('paid', 'PAID')"), false, ""),
         (header("int!=x"), false, "could not be compared"),
         (field("key=1"), false, "record.key"),
-        (header("X.try_count=1"), false, r#"did you mean "x.try-count"?"#),
+        (header("X.try_count=1"), true, r#"did you mean "x.try-count"?"#),
         (sql("status = 'PAID' or Satus is null"), true, r#"did you mean "status"?"#),
         (sql("to.line2 is null"), false, r#"the nearest is "to.line1""#),
         (sql("tags[3] = 1"), false, r#"the nearest is "tags""#),
@@ -447,8 +447,7 @@ fn undecided_records_are_counted() {
             true,
             &format!("2 of 3 records {part} (for example t-2 offset 5"),
         );
-        check_report(field("n>0"), &records, false, &format!("2 of 3 records {part}"));
-        check_report(field("n>0"), &records[..2], true, part);
+        check_report(field("n>0"), &records, true, &format!("2 of 3 records {part}"));
         check_report(sql("n > 0 and offset = 0"), &records, false, "");
     }
     let good = avro(&[("n", r#""int""#)], r#"{"n":1}"#);

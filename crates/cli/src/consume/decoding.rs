@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use clap::ValueEnum;
+use ottla_admin::omissions;
 use ottla_admin::record_json::bytes_text;
 use ottla_admin::schemas::{Decoded, Decoder, Part};
 use ottla_client_sdk::ConsumerRecord;
@@ -67,15 +68,13 @@ impl Decoding {
         decoded
     }
 
-    /// Says how many have failed; returns true if any.
-    pub fn end(self) -> bool {
+    pub fn end(self) {
         if self.failures > 0 {
-            remark(&format!(
-                "ottla: {} of the keys and values could not be decoded; their bytes were printed instead",
+            omissions::report(format!(
+                "{} of the keys and values could not be decoded; their bytes were printed instead",
                 self.failures
             ));
         }
-        self.failures > 0
     }
 }
 

@@ -5,9 +5,9 @@ use std::io;
 use anyhow::{Result, bail};
 use ottla_admin::csv;
 use ottla_admin::filter::{Cell, Path, Search, SyntaxError};
-use ottla_protocol::text::{counted, escaped};
+use ottla_protocol::text::escaped;
 
-use crate::output::OutputWriter;
+use super::output::RecordOutput;
 
 /// The value of one `--select`.
 #[derive(Clone, Debug)]
@@ -23,7 +23,6 @@ pub(super) struct FieldWriter {
     is_csv: bool,
     /// The CSV header, until it has been written.
     header: Option<Vec<Cell>>,
-    altered_cells: usize,
 }
 
 impl FieldWriter {
@@ -38,35 +37,25 @@ impl FieldWriter {
             }
             header.push(name);
         }
-        Ok(FieldWriter { is_csv, header: is_csv.then_some(header), altered_cells: 0 })
+        Ok(FieldWriter { is_csv, header: is_csv.then_some(header) })
     }
 
-    pub fn write_header(&mut self, out: &mut OutputWriter) -> io::Result<()> {
+    pub fn write_header(&mut self, out: &mut RecordOutput<'_>) -> io::Result<()> {
         self.header.take().map_or(Ok(()), |header| write_row(&header, out))
     }
 
-    pub fn write(&mut self, search: &Search, cells: &[Cell], out: &mut OutputWriter) -> io::Result<()> {
+    pub fn write(&mut self, search: &Search, cells: &[Cell], out: &mut RecordOutput<'_>) -> io::Result<()> {
         if !self.is_csv {
             out.raw(escaped(&search.json_line(cells)).as_bytes())?;
             return out.raw(b"\n");
         }
-        self.altered_cells += cells.iter().filter(|cell| csv::is_altered(cell)).count();
         self.write_header(out)?;
         write_row(cells, out)
     }
-
-    pub fn note(&self) -> Option<String> {
-        (self.altered_cells > 0).then(|| {
-            format!(
-                "long text was truncated or control characters were replaced in {}; omit --csv for the exact values",
-                counted(self.altered_cells, "cell")
-            )
-        })
-    }
 }
 
-fn write_row(cells: &[Cell], out: &mut OutputWriter) -> io::Result<()> {
-    let row = cells.iter().map(csv::cell).collect::<Vec<_>>().join(",");
+fn write_row(cells: &[Cell], out: &mut RecordOutput<'_>) -> io::Result<()> {
+    let row = cells.iter().map(csv::whole_cell).collect::<Vec<_>>().join(",");
     // CSV readers skip empty lines.
     out.data(if row.is_empty() { b"\"\"" } else { row.as_bytes() })?;
     out.raw(b"\n")

@@ -6,7 +6,8 @@ use anyhow::{Context, Result, bail};
 use ottla_admin::schemas::Part;
 use ottla_client_sdk::ConsumerRecord;
 
-use crate::output::{OutputWriter, remark};
+use super::output::RecordOutput;
+use crate::output::remark;
 
 /// A text with placeholders.
 #[derive(Debug, PartialEq, Eq)]
@@ -140,7 +141,7 @@ impl Format {
         record: &ConsumerRecord,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-        out: &mut OutputWriter,
+        out: &mut RecordOutput<'_>,
     ) -> io::Result<()> {
         for part in &self.0 {
             match part {
@@ -179,7 +180,7 @@ fn length(bytes: Option<&[u8]>) -> i32 {
     bytes.map_or(-1, |bytes| i32::try_from(bytes.len()).unwrap_or(i32::MAX))
 }
 
-fn headers(record: &ConsumerRecord, null: &str, out: &mut OutputWriter) -> io::Result<()> {
+fn headers(record: &ConsumerRecord, null: &str, out: &mut RecordOutput<'_>) -> io::Result<()> {
     for (index, (name, value)) in record.headers().enumerate() {
         if index > 0 {
             out.raw(b",")?;

@@ -30,14 +30,14 @@ impl IdleTimer {
     }
 }
 
-/// Fails if a partition's leader is missing or does not respond. A consumer reports that only after its timeout.
+/// Fails if a partition's leader is missing, isolated or does not respond. A consumer reports that only after its timeout.
 pub(super) async fn check_available(client: &Client, places: Vec<TopicPartition>) -> Result<(), Unavailable> {
     if places.is_empty() {
         return Ok(());
     }
     let mut topics = Vec::from_iter(places.iter().map(|place| place.topic.clone()));
     topics.dedup();
-    let wanted = Vec::from_iter(places.into_iter().map(|place| (place, Position::Beginning)));
+    let wanted = Vec::from_iter(places.into_iter().map(|place| (place, Position::End)));
     let lookup = async {
         refresh(client, &topics).await?;
         Ok(find_offsets_once(client, &wanted, Isolation::Uncommitted).await)

@@ -2,21 +2,25 @@
 //!
 //! Within a partition the highest offset wins, as in compaction. Partitions have no common order, so if a key
 //! occurs in several, the timestamps of their last records decide. Tombstones are kept until then, because
-//! they may delete a value in another partition.
+//! they may delete a value in another partition. Keys with different bytes are merged by their values at the end, too.
 
 mod equal_keys;
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 
 use anyhow::{Result, anyhow, bail};
 use ottla_admin::changes::{self, Effect};
+use ottla_admin::omissions;
 use ottla_admin::schemas::typed::Envelopes;
 use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::ConsumerRecord;
 use ottla_protocol::text::counted;
 use ottla_table::is_null_envelope;
+
+use crate::output::remark;
 
 /// Memory for a record's allocations and its share of the hash table, also while that grows.
 const RECORD_OVERHEAD_BYTES: usize = 450;
@@ -92,31 +96,23 @@ impl Latest {
         }
     }
 
-    /// The current records, ordered by topic, partition and offset, and notes about them.
-    pub async fn finish(self, decoder: &Decoder) -> (Vec<ConsumerRecord>, Vec<String>) {
+    /// The current records, ordered by topic, partition and offset.
+    pub async fn finish(self, decoder: &Decoder) -> Vec<ConsumerRecord> {
         let mut records = Vec::from_iter(self.records);
-        let recency = |kept: &Kept| (kept.record.timestamp_ms(), kept.record.partition());
-        records.sort_unstable_by(|a, b| a.key().cmp(&b.key()).then_with(|| recency(b).cmp(&recency(a))));
-        let mut notes = Vec::new();
-        if self.without_key > 0 {
-            notes.push(format!(
-                "--latest skipped {} without a key",
-                counted(count_text(self.without_key), "record")
-            ));
-        }
-        let mut spread = records.chunk_by(|a, b| a.key() == b.key()).filter(|same| same.len() > 1);
-        if let Some([newer, older, ..]) = spread.next() {
-            notes.push(format!(
-                "--latest found {} in more than one partition and chose by timestamp, for example {} over {}",
-                counted(count_text(1 + spread.count() as i64), "key"),
-                place(&newer.record),
-                place(&older.record)
-            ));
-        }
-        records.dedup_by(|a, b| a.key() == b.key());
         if !self.has_changes {
-            notes.extend(equal_keys::note(&records, decoder).await);
+            records.sort_unstable_by(|a, b| a.record.topic().cmp(b.record.topic()));
+            for of_topic in records.chunk_by_mut(|a, b| a.record.topic() == b.record.topic()) {
+                equal_keys::decode(of_topic, decoder).await;
+            }
         }
+        let position = |kept: &Kept| (kept.record.partition(), kept.record.offset());
+        records.sort_unstable_by(|a, b| a.key().cmp(&b.key()).then_with(|| position(b).cmp(&position(a))));
+        records.dedup_by(|a, b| a == b);
+        if self.without_key > 0 {
+            let records = counted(count_text(self.without_key), "record");
+            remark(&format!("ottla: --latest skipped {records} without a key"));
+        }
+        choose_among_partitions(&mut records);
         let mut records =
             Vec::from_iter(records.into_iter().filter(|kept| !kept.is_deletion).map(|kept| kept.record));
         for truncation in self.truncations.values() {
@@ -124,21 +120,52 @@ impl Latest {
                 (record.topic(), record.timestamp_ms()) == (truncation.topic(), truncation.timestamp_ms())
                     && record.partition() != truncation.partition()
             };
-            notes.extend(records.iter().find(is_concurrent).map(|record| {
-                format!(
+            if let Some(record) = records.iter().find(is_concurrent) {
+                omissions::report(format!(
                     "--latest may print deleted values: {} has the same timestamp as the truncation at {}",
                     place(record),
                     place(truncation)
-                )
-            }));
+                ));
+            }
         }
         records
             .retain(|record| self.truncations.get(record.topic()).is_none_or(|last| !precedes(record, last)));
         records.sort_unstable_by(|a, b| {
             (a.topic(), a.partition(), a.offset()).cmp(&(b.topic(), b.partition(), b.offset()))
         });
-        (records, notes)
+        records
     }
+}
+
+/// Keeps the record with the highest timestamp of each key. The records must be sorted by key.
+fn choose_among_partitions(records: &mut Vec<Kept>) {
+    let (mut spread, mut example, mut tie) = (0, None, None);
+    for same in records.chunk_by_mut(|a, b| a.key() == b.key()) {
+        same.sort_by_key(|kept| Reverse(kept.record.timestamp_ms()));
+        let [newest, others @ ..] = &*same else { continue };
+        let Some(next) = others.first() else { continue };
+        let places = |other: &Kept| (place(&newest.record), place(&other.record));
+        spread += 1;
+        example.get_or_insert_with(|| places(next));
+        let is_rival = |other: &&Kept| {
+            other.record.timestamp_ms() == newest.record.timestamp_ms()
+                && other.record.value() != newest.record.value()
+                && !(other.is_deletion && newest.is_deletion)
+        };
+        tie = tie.or_else(|| others.iter().find(is_rival).map(places));
+    }
+    if let Some((newer, older)) = example {
+        remark(&format!(
+            "ottla: --latest found {} in more than one partition and chose by timestamp, for example {newer} over {older}",
+            counted(count_text(spread), "key")
+        ));
+    }
+    if let Some((one, other)) = tie {
+        omissions::report(format!(
+            "--latest may print outdated or deleted values: {one} and {other} have the same key and timestamp"
+        ));
+    }
+    records.dedup_by(|a, b| a.key() == b.key());
 }
 
 /// The value of a key that has a schema, and what the record does to its key.

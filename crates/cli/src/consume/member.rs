@@ -1,5 +1,6 @@
-//! `consume --group`: reads as a member of a group, and commits what has been written.
+//! `consume --group`: reads as a member of a group, and commits what the reader of the output has taken.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,17 +11,21 @@ use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
 use ottla_admin::offset_spec::OffsetSpec;
 use ottla_client_sdk::{
-    Client, ConsumerOptions, GroupConsumer, GroupHandle, GroupProtocol, RebalanceListener, StartAt,
-    TopicPartition,
+    Client, ConsumerOptions, Error, GroupConsumer, GroupHandle, GroupProtocol, Position, RebalanceListener,
+    StartAt, TopicPartition,
 };
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
+use super::output::abandons_reader;
 use super::{ConsumeArgs, LOOK_EVERY, Protocol, RecordPrinter};
 use crate::output::remark;
 use crate::session::stopped;
 
 /// How often a member commits what it has written.
 const COMMIT_EVERY: Duration = Duration::from_secs(5);
+/// A member commits sooner after this many records. A full pipe and the output buffer hold fewer.
+const UNCOMMITTED_MAX: usize = 400_000;
 
 /// Reads what the group assigns; returns true if a signal has interrupted that.
 pub(super) async fn run(
@@ -53,7 +58,22 @@ pub(super) async fn run(
     };
     let mut member: GroupConsumer =
         options.protocol(protocol).commit_every(None).listener(listener).start()?;
-    let done = read_as_member(&mut member, printer, commit_requests, &is_assigned).await;
+    let mut unread = Unread::default();
+    let read = read_as_member(&mut member, printer, &mut unread, commit_requests, &is_assigned).await;
+    let done = match read {
+        Ok(is_interrupted) => (unread.commit(&member).await.map(|()| is_interrupted))
+            .context("the final offset commit failed, so the last records will be read again"),
+        Err(error) => {
+            // Without an offset, a new group that starts at the end would skip these records in its next run.
+            if start == StartAt::End && !unread.0.is_empty() {
+                unread
+                    .commit(&member)
+                    .await
+                    .context("the offsets of the unread records were not committed")?;
+            }
+            Err(error)
+        }
+    };
     member.close().await?;
     done
 }
@@ -90,34 +110,72 @@ impl RebalanceListener for Listener {
     }
 }
 
-/// Prints records, also during a commit. Only commits records that have left this process, since the reader of the
-/// output may be gone (`| head`).
+/// The records that are not known to have been read from the output, each with the number of bytes up to its end.
+#[derive(Default)]
+struct Unread(VecDeque<(u64, TopicPartition, i64)>);
+
+impl Unread {
+    fn remove_read(&mut self, read_bytes: u64) {
+        self.0.drain(..self.0.partition_point(|(end, ..)| *end <= read_bytes));
+    }
+
+    /// Commits each partition up to its first unread record. The result must be polled before the next record is received.
+    fn commit(&self, member: &GroupConsumer) -> impl Future<Output = Result<(), Error>> + use<> {
+        let handle = member.handle().clone();
+        let offsets = (!self.0.is_empty()).then(|| {
+            let mut firsts = BTreeMap::new();
+            for (_, place, offset) in &self.0 {
+                firsts.entry(place).or_insert(*offset);
+            }
+            Vec::from_iter(handle.assignment().into_iter().filter_map(|place| {
+                let offset = firsts.get(&place).copied().or_else(|| member.reader().position(&place))?;
+                Some((place, offset))
+            }))
+        });
+        async move {
+            match offsets {
+                Some(offsets) => handle.commit_offsets(&offsets).await,
+                None => handle.commit().await,
+            }
+        }
+    }
+}
+
+/// Prints records, also during a commit. After the last one, it stays in the group until the output has been read.
 async fn read_as_member(
     member: &mut GroupConsumer,
     printer: &mut RecordPrinter<'_>,
+    unread: &mut Unread,
     mut commit_requests: mpsc::Receiver<oneshot::Sender<()>>,
     is_assigned: &AtomicBool,
 ) -> Result<bool> {
     let mut stop = pin!(stopped());
-    let mut is_interrupted = false;
     let mut look = tokio::time::interval(LOOK_EVERY);
-    let handle = member.handle().clone();
     // At first there is nothing to commit.
-    let mut commit = pin!(handle.commit().fuse());
+    let mut commit = pin!(unread.commit(member).fuse());
     let mut commit_again = tokio::time::interval(COMMIT_EVERY);
     let mut requester: Option<oneshot::Sender<()>> = None;
-    while printer.remaining != Some(0) {
+    let (mut is_idle, mut finished_at) = (false, None);
+    loop {
+        if finished_at.is_none() && (is_idle || printer.remaining == Some(0)) {
+            finished_at = Some(Instant::now());
+            unread.remove_read(printer.out.drain(true).await?);
+        }
+        let is_finished = finished_at.is_some();
+        if is_finished && unread.0.is_empty() {
+            return Ok(false);
+        }
         // All are cancel-safe: `recv` loses no record. A commit is polled first, so that it uses the positions at the
         // time of the flush.
         tokio::select! {
             biased;
             () = &mut stop => {
-                is_interrupted = true;
-                break;
+                unread.remove_read(printer.out.drain(true).await?);
+                return Ok(true);
             }
             Some(done) = commit_requests.recv() => {
-                printer.out.flush()?;
-                commit.set(handle.commit().fuse());
+                unread.remove_read(printer.out.drain(is_finished).await?);
+                commit.set(unread.commit(member).fuse());
                 requester = Some(done);
             }
             committed = &mut commit => {
@@ -126,30 +184,46 @@ async fn read_as_member(
                 // The requester may be gone.
                 let _told = requester.take().map(|done| done.send(()));
                 commit_again.reset();
+                if unread.0.len() >= UNCOMMITTED_MAX {
+                    commit_again.reset_after(LOOK_EVERY);
+                }
             }
             _ = commit_again.tick(), if commit.is_terminated() => {
-                printer.out.flush()?;
-                commit.set(handle.commit().fuse());
+                unread.remove_read(printer.out.read_bytes(is_finished)?);
+                commit.set(unread.commit(member).fuse());
             }
             record = member.recv() => match record {
                 Ok(record) => {
-                    printer.add(&record).await?;
+                    let place = TopicPartition { topic: record.topic_name().clone(), partition: record.partition() };
+                    if is_finished {
+                        // A member that stops asking for records loses its partitions, so this one is put back instead.
+                        // Both only fail for a partition that has been revoked, which is not committed any more.
+                        let _moved = member.reader().seek(&place, Position::Offset(record.offset()));
+                        let _paused = member.reader().pause(&place);
+                        continue;
+                    }
+                    let printed = printer.add(&record).await;
+                    unread.0.push_back((printer.out.written_bytes(), place, record.offset()));
+                    printed?;
+                    if unread.0.len() == UNCOMMITTED_MAX {
+                        commit_again.reset_immediately();
+                    }
                 }
                 Err(error) if error.is_retriable() => remark(&format!("ottla: {error}; retrying")),
                 Err(error) => return Err(error.into()),
             },
             _ = look.tick() => {
-                if printer.on_idle(is_assigned.load(Ordering::Relaxed))? {
-                    printer.on_idle_exit(handle.assignment()).await;
-                    break;
+                if let Some(since) = finished_at {
+                    let read_bytes = printer.out.read_bytes(true)?;
+                    unread.remove_read(read_bytes);
+                    if !unread.0.is_empty() && abandons_reader(read_bytes, since) {
+                        return Ok(false);
+                    }
+                } else if printer.on_idle(is_assigned.load(Ordering::Relaxed))? {
+                    printer.on_idle_exit(member.handle().assignment()).await;
+                    is_idle = true;
                 }
             }
         }
     }
-    printer.out.flush()?;
-    handle
-        .commit()
-        .await
-        .context("the final offset commit failed, so the last records will be read again")?;
-    Ok(is_interrupted)
 }

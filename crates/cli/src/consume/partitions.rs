@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_admin::offset_spec::OffsetSpec;
+use ottla_admin::omissions;
 use ottla_client_sdk::{
     Admin, Client, Consumer, ConsumerOptions, ConsumerRecord, Error, Isolation, Position, StartAt, Str,
     Topic, TopicPartition,
 };
 
-use super::ranges::{OffsetRange, ranges, ranges_to_read};
+use super::ranges::{OffsetRange, ranges};
 use super::{ConsumeArgs, LOOK_EVERY, RecordPrinter};
 use crate::failure::NotFound;
 use crate::output::remark;
@@ -19,8 +21,6 @@ use crate::session::stopped;
 
 /// How often to check topics for new partitions, and whether they were recreated.
 const TOPIC_CHECK_EVERY: Duration = Duration::from_secs(2);
-/// Timeout of the check for late records after the end of a time range.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads the selected offsets; returns true if a signal has interrupted that.
 pub(super) async fn run(
@@ -34,29 +34,23 @@ pub(super) async fn run(
         topics.push(client.topic(name).await?);
     }
     let admin = client.admin();
-    let ranges = ranges(args, &topics, client).await?;
-    let rest: Vec<_> = ranges.iter().map(|(place, range)| (place.clone(), range.rest())).collect();
+    let (ranges, ends) = ranges(args, &topics, client).await?;
+    let unreachable = ends.omissions(args.to);
+    if args.follow {
+        unreachable.iter().for_each(|text| remark(&format!("ottla: {text}")));
+    }
     let consumer = options.start_at(StartAt::Nowhere).start()?;
     let mut stop = pin!(stopped());
-    if consume_partitions(
-        args,
-        &admin,
-        topics,
-        ranges_to_read(args, ranges),
-        consumer,
-        printer,
-        stop.as_mut(),
-    )
-    .await?
-    {
+    if consume_partitions(args, &admin, topics, ranges, consumer, printer, stop.as_mut()).await? {
         return Ok(true);
     }
     let finish = async {
         printer.print_latest().await?;
         printer.out.flush()?;
-        // Late records would follow those that have already satisfied `--count`.
-        if printer.remaining != Some(0) || args.latest {
-            printer.order.probe(client, args.isolation(), &rest, PROBE_TIMEOUT).await;
+        // The first records satisfy `--count` wherever the log ends.
+        let is_from_end = args.tail.is_some() || matches!(args.from, Some(OffsetSpec::BeforeEnd(_)));
+        if !args.follow && (printer.remaining != Some(0) || args.latest || is_from_end) {
+            unreachable.into_iter().for_each(omissions::report);
         }
         Ok(false)
     };
@@ -123,19 +117,28 @@ fn assign(consumer: &Consumer, ranges: &BTreeMap<TopicPartition, OffsetRange>) {
 ///
 /// # Errors
 /// An error that ends reading.
-async fn recover(error: Error, consumer: &Consumer, admin: &Admin, follows: bool) -> Result<(), Error> {
+async fn recover(
+    error: Error,
+    consumer: &Consumer,
+    admin: &Admin,
+    open: &BTreeMap<TopicPartition, OffsetRange>,
+    follows: bool,
+) -> Result<(), Error> {
     match error {
         // The reader of the output may be slower than retention.
         Error::OffsetOutOfRange { ref topic, partition, offset } => {
             let place = TopicPartition::new(topic, partition);
             let wanted = [(place.clone(), Position::Beginning)];
             let found = admin.find_offsets(&wanted, Isolation::Uncommitted).await?;
-            if found.get(&place).is_none_or(|beginning| beginning.offset <= offset) {
+            let Some(beginning) = found.get(&place).map(|it| it.offset).filter(|it| *it > offset) else {
                 return Err(error);
+            };
+            if open.get(&place).is_some_and(|range| offset < range.to) {
+                omissions::report(format!(
+                    "{place}: offsets {offset} to {} were deleted before they were read",
+                    beginning - 1
+                ));
             }
-            remark(&format!(
-                "ottla: {place}: offset {offset} is no longer in the log; continuing at its beginning"
-            ));
             consumer.seek(&place, Position::Beginning)
         }
         error if follows && error.is_retriable() => {
@@ -164,9 +167,8 @@ async fn show(
         ));
     }
     printer.progress.add(range.advance(record.offset()));
-    let has_begun = range.has_begun(record.offset(), record.timestamp_ms());
     let to = range.to;
-    if has_begun && record.offset() < to && printer.add(record).await? {
+    if range.contains(record.offset()) && printer.add(record).await? {
         return Ok(true);
     }
     if record.offset() + 1 >= to {
@@ -211,7 +213,7 @@ async fn consume_partitions(
                         break;
                     }
                 }
-                Err(error) => recover(error, &consumer, admin, args.follow).await?,
+                Err(error) => recover(error, &consumer, admin, &open, args.follow).await?,
             },
             new = &mut growth, if may_grow => {
                 open.extend(new.into_iter().map(|place| (place, OffsetRange::of_new_partition(args.from))));
@@ -230,7 +232,7 @@ async fn consume_partitions(
                 open.retain(|place, range| consumer.position(place).is_none_or(|position| position < range.to));
                 if printer.on_idle(true)? {
                     if !args.follow && !open.is_empty() {
-                        remark("ottla: --idle-exit expired before the requested range was read to its end");
+                        omissions::report("--idle-exit expired before the requested range was read to its end");
                     }
                     printer.on_idle_exit(open.keys().cloned().collect()).await;
                     break;

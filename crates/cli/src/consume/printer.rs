@@ -4,7 +4,7 @@ use anyhow::Result;
 use ottla_admin::filter::{Filter, Search};
 use ottla_admin::record_json::JsonRecord;
 use ottla_admin::schemas::{Decoder, Part, Registry};
-use ottla_admin::time_range::{OrderCheck, TimeRange};
+use ottla_admin::time_range::TimeRange;
 use ottla_client_sdk::internals::throttled_until;
 use ottla_client_sdk::{Client, ConsumerRecord, TopicPartition};
 use tokio::time::Instant;
@@ -13,22 +13,23 @@ use super::decoding::{self, Decoding};
 use super::fields::FieldWriter;
 use super::idle::{IdleTimer, check_available};
 use super::latest::Latest;
+use super::output::RecordOutput;
 use super::{ConsumeArgs, Format, LOOK_EVERY};
 use crate::failure::Unavailable;
-use crate::output::{OutputWriter, remark};
+use crate::output::remark;
 use crate::progress::Progress;
 use crate::search;
 use crate::session::Session;
 
 pub(super) struct RecordPrinter<'a> {
     pub args: &'a ConsumeArgs,
-    pub out: &'a mut OutputWriter,
+    pub out: RecordOutput<'a>,
     pub progress: Progress,
-    pub order: OrderCheck,
     /// Number of records that `--count` still allows.
     pub remaining: Option<u64>,
     /// Why `--idle-exit` may have expired although there are more records. The command fails after it has completed its work.
     pub unavailable: Option<Unavailable>,
+    times: TimeRange,
     format: Format,
     fields: Option<FieldWriter>,
     decoder: Decoder,
@@ -36,7 +37,6 @@ pub(super) struct RecordPrinter<'a> {
     search: Search,
     has_filter: bool,
     latest: Option<Latest>,
-    latest_notes: Vec<String>,
     /// With `--latest`, `--key` is applied while reading, so that other keys take no memory.
     key_search: Option<Search>,
     has_records: bool,
@@ -66,11 +66,11 @@ impl<'a> RecordPrinter<'a> {
         });
         Ok(RecordPrinter {
             args,
-            out: &mut session.out,
+            out: RecordOutput::new(&mut session.out),
             progress: Progress::of_offsets(0),
-            order: OrderCheck::new(TimeRange::of(args.from, args.to)),
             remaining: args.count,
             unavailable: None,
+            times: args.times(),
             format,
             fields: (!columns.is_empty()).then(|| FieldWriter::new(&columns, args.csv)).transpose()?,
             decoder: Decoder::new(registry).with_file(file),
@@ -78,7 +78,6 @@ impl<'a> RecordPrinter<'a> {
             search: Search::new(&filter, columns),
             has_filter: !filter.is_empty(),
             latest: args.latest.then(|| Latest::new(args.latest_memory, args.changes)),
-            latest_notes: Vec::new(),
             key_search,
             has_records: false,
             client: session.client.clone(),
@@ -103,7 +102,10 @@ impl<'a> RecordPrinter<'a> {
     pub async fn add(&mut self, record: &ConsumerRecord) -> Result<bool> {
         self.has_records = true;
         if let Some(latest) = &mut self.latest {
-            self.order.observe(record, false);
+            // The start time applies to the current values, since a late record can replace a newer one.
+            if self.times.to_ms.is_some_and(|to_ms| record.timestamp_ms() >= to_ms) {
+                return Ok(false);
+            }
             // A truncation has no key, but affects all keys.
             if let Some(keys) = &self.key_search
                 && (record.key().is_some() || !self.args.changes)
@@ -113,9 +115,9 @@ impl<'a> RecordPrinter<'a> {
             }
             return latest.add(record, &self.decoder).await.map(|()| false);
         }
-        let is_match = !self.has_filter || self.search.matches(&self.decoder, record).await;
-        self.order.observe(record, is_match);
-        if is_match {
+        if self.times.contains(record.timestamp_ms())
+            && (!self.has_filter || self.search.matches(&self.decoder, record).await)
+        {
             self.print(record).await?;
             self.remaining = self.remaining.map(|remaining| remaining - 1);
         }
@@ -132,8 +134,7 @@ impl<'a> RecordPrinter<'a> {
     pub async fn print_latest(&mut self) -> Result<()> {
         let Some(latest) = self.latest.take() else { return Ok(()) };
         self.progress = Progress::of_offsets(0);
-        let records;
-        (records, self.latest_notes) = latest.finish(&self.decoder).await;
+        let records = latest.finish(&self.decoder).await;
         let mut yielded = Instant::now();
         for record in records {
             if self.add(&record).await? {
@@ -153,7 +154,7 @@ impl<'a> RecordPrinter<'a> {
             if self.fields.is_some() { self.search.select(&self.decoder, record).await } else { Vec::new() };
         let key = self.decoding.decode(&self.decoder, record, Part::Key).await;
         let value = self.decoding.decode(&self.decoder, record, Part::Value).await;
-        let mut write = |out: &mut OutputWriter| {
+        let mut write = |out: &mut RecordOutput<'_>| {
             if let Some(fields) = &mut self.fields {
                 return fields.write(&self.search, &cells, out);
             }
@@ -166,9 +167,9 @@ impl<'a> RecordPrinter<'a> {
             self.format.write(record, key.as_deref(), value.as_deref(), out)
         };
         if self.has_filter && self.out.is_terminal() {
-            self.progress.suspend(|| write(self.out).and_then(|()| self.out.flush()))?;
+            self.progress.suspend(|| write(&mut self.out).and_then(|()| self.out.flush()))?;
         } else {
-            write(self.out)?;
+            write(&mut self.out)?;
         }
         Ok(())
     }
@@ -195,29 +196,22 @@ impl<'a> RecordPrinter<'a> {
         self.unavailable = check_available(&self.client, places).await.err();
     }
 
-    /// Completes the output and prints the notes after it. Returns true if the result is incomplete.
-    pub fn end(mut self, has_succeeded: bool) -> Result<bool> {
+    /// Completes the output, and reports the notes and omissions after it.
+    pub fn end(mut self, has_succeeded: bool) -> Result<()> {
         drop(self.progress);
         // If `--latest` still holds its records, there is no result to comment on.
         if self.latest.is_some() || !has_succeeded && !self.has_records {
-            return Ok(self.has_records && self.key_search.as_ref().is_some_and(search::report_notes));
+            return Ok(());
         }
-        let header = self.fields.as_mut().map_or(Ok(()), |fields| fields.write_header(self.out));
+        let header = self.fields.as_mut().map_or(Ok(()), |fields| fields.write_header(&mut self.out));
         let written = header.and_then(|()| self.out.flush());
-        let report = if self.has_filter { search::report } else { search::report_notes };
-        let is_incomplete = report(&self.search)
-            | self.key_search.as_ref().is_some_and(search::report_notes)
-            | self.decoding.end();
-        let mut notes = self.latest_notes;
-        notes.extend(self.fields.as_ref().and_then(FieldWriter::note));
-        if self.args.latest && self.order.range().to_ms.is_some() {
-            // A filter cannot replace `--to` here, since it would apply to each key's current value.
-            notes.extend(self.order.finding().or_else(|| self.order.caveat()));
-        } else {
-            search::report_time_order(&self.order);
+        if self.has_filter {
+            search::report_matches(&self.search);
         }
-        notes.iter().for_each(|note| remark(&format!("ottla: {note}")));
-        written?;
-        Ok(is_incomplete)
+        for search in [Some(&self.search), self.key_search.as_ref()].into_iter().flatten() {
+            search.report_omissions().iter().for_each(|note| remark(&format!("ottla: {note}")));
+        }
+        self.decoding.end();
+        Ok(written?)
     }
 }

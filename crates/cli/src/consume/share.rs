@@ -1,20 +1,26 @@
-//! `consume --share`: reads as a member of a share group, and accepts what has been written.
+//! `consume --share`: reads as a member of a share group, and accepts what the reader of the output has taken.
 
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
 use ottla_client_sdk::{Client, ConsumerOptions, ShareConsumer, ShareRecord};
+use tokio::time::Instant;
 
+use super::output::{abandons_reader, pause};
 use super::{ConsumeArgs, LOOK_EVERY, RecordPrinter};
 use crate::output::remark;
 use crate::session::stopped;
 
 /// The most records that are written before they are accepted.
 const UNACCEPTED_MAX: usize = 500;
-/// With a slow reader, written records are accepted and the others renewed this often, so that no lock expires.
-const ACCEPT_EVERY: Duration = Duration::from_secs(1);
+/// No record is written while this much is unread. A full pipe would block the renewal of locks.
+const UNREAD_BYTES_MAX: u64 = 32 << 10;
+/// With a slow reader, the locks of unread records are renewed this often.
+const RENEW_EVERY: Duration = Duration::from_secs(1);
 
 /// Reads what the group delivers; returns true if a signal has interrupted that.
 pub(super) async fn run(
@@ -68,8 +74,8 @@ async fn read(member: &mut ShareConsumer, printer: &mut RecordPrinter<'_>) -> Re
         if records.is_empty() {
             continue;
         }
-        if write(records, printer, stop.as_mut()).await? {
-            return Ok(true);
+        if let ControlFlow::Break(is_interrupted) = write(records, printer, stop.as_mut()).await? {
+            return Ok(is_interrupted);
         }
         // Closing commits the last ones.
         if printer.remaining != Some(0)
@@ -81,29 +87,47 @@ async fn read(member: &mut ShareConsumer, printer: &mut RecordPrinter<'_>) -> Re
     Ok(false)
 }
 
-/// Prints records; returns true if a signal has interrupted that.
-///
-/// Only accepts records that have left this process, since the reader of the output may be gone (`| head`). After an
-/// error the others are dropped, which releases them.
+/// Prints records, and accepts each when it has been read from the output. If that ends early, the result says whether a signal is the
+/// cause, and the other records are dropped, which releases them.
 async fn write(
     records: Vec<ShareRecord>,
     printer: &mut RecordPrinter<'_>,
     mut stop: Pin<&mut impl Future<Output = ()>>,
-) -> Result<bool> {
-    let (mut rest, mut printed, mut since) = (records.into_iter(), Vec::new(), Instant::now());
-    while let Some(record) = rest.next() {
-        printer.add(&record).await?;
-        printed.push(record);
+) -> Result<ControlFlow<bool>> {
+    // Each printed record has the number of bytes up to its end.
+    let (mut waiting, mut printed) = (VecDeque::from(records), VecDeque::new());
+    let mut read_bytes = printer.out.written_bytes();
+    let (mut renewed_at, mut printed_at) = (Instant::now(), Instant::now());
+    loop {
+        while printer.out.written_bytes() - read_bytes < UNREAD_BYTES_MAX
+            && let Some(record) = waiting.pop_front()
+        {
+            printer.add(&record).await?;
+            printed.push_back((printer.out.written_bytes(), record));
+            printed_at = Instant::now();
+        }
         let is_interrupted = stop.as_mut().now_or_never().is_some();
-        if is_interrupted || rest.as_slice().is_empty() || since.elapsed() >= ACCEPT_EVERY {
-            printer.out.flush()?;
-            printed.drain(..).for_each(ShareRecord::accept);
-            if is_interrupted {
-                return Ok(true);
+        read_bytes = match is_interrupted {
+            true => printer.out.drain(true).await?,
+            false => printer.out.read_bytes(printer.remaining == Some(0))?,
+        };
+        let read = printed.partition_point(|(end, _)| *end <= read_bytes);
+        printed.drain(..read).for_each(|(_, record)| record.accept());
+        if is_interrupted {
+            return Ok(ControlFlow::Break(true));
+        }
+        if printed.is_empty() && waiting.is_empty() {
+            return Ok(ControlFlow::Continue(()));
+        }
+        if renewed_at.elapsed() >= RENEW_EVERY {
+            printed.iter_mut().map(|(_, record)| record).chain(&mut waiting).for_each(ShareRecord::renew);
+            renewed_at = Instant::now();
+        }
+        if read == 0 {
+            if !printer.args.is_endless() && abandons_reader(read_bytes, printed_at) {
+                return Ok(ControlFlow::Break(false));
             }
-            rest.as_mut_slice().iter_mut().for_each(ShareRecord::renew);
-            since = Instant::now();
+            pause(printed_at).await;
         }
     }
-    Ok(false)
 }

@@ -7,6 +7,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{FileType, fstat};
+use rustix::io::ioctl_fionread;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The variable that names the user's home directory.
@@ -34,6 +36,13 @@ pub fn is_stdout_closed() -> bool {
     let mut asked = [PollFd::new(&stdout, PollFlags::empty())];
     let is_known = poll(&mut asked, Some(&Timespec::default())).is_ok();
     is_known && asked[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
+}
+
+/// The number of bytes that wait for their reader if standard output is a pipe, and otherwise 0. Only Linux tells the writer.
+pub fn unread_stdout_bytes() -> io::Result<u64> {
+    let stdout = io::stdout();
+    let is_pipe = FileType::from_raw_mode(fstat(&stdout)?.st_mode) == FileType::Fifo;
+    Ok(if is_pipe && cfg!(target_os = "linux") { ioctl_fionread(&stdout)? } else { 0 })
 }
 
 /// Lets a write to standard output continue that a full pipe blocks. This has no effect on other output, and only Linux

@@ -27,6 +27,11 @@ pub fn is_stdout_closed() -> bool {
     false
 }
 
+/// The writer of a pipe cannot tell, so all output counts as read.
+pub fn unread_stdout_bytes() -> io::Result<u64> {
+    Ok(0)
+}
+
 /// A pipe keeps the size that it was created with: a blocked write waits for its reader, or for a second Ctrl-C.
 pub fn enlarge_stdout_pipe() {}
 

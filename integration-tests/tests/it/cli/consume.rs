@@ -23,13 +23,65 @@ fn stuck(broker: &Broker, how: &[&str]) -> (Child, BufReader<ChildStdout>) {
 }
 
 #[test]
-fn an_interrupt_ends_it_at_a_full_pipe_and_what_was_written_is_committed() {
+fn an_interrupt_ends_it_at_a_full_pipe_and_only_what_was_read_is_committed() {
     let broker = quick_groups();
     let (mut child, output) = stuck(&broker, &["--group", "g"]);
     interrupt(child.id());
     assert_eq!(end_of(&mut child), Some(0));
     let group = rows(&broker, &["group", "describe", "g"]);
-    assert_eq!(group[0]["committed"], 1 + output.lines().count(), "{group:?}");
+    assert_eq!(group[0]["committed"], 1 + output.buffer().len() / 1001, "{group:?}");
+}
+
+/// A broker with ten records of two bytes each, and a share group `queue` that starts at the first.
+fn ten_jobs() -> Broker {
+    let broker = quick_groups();
+    said_with(&broker, &["produce", "t"], b"0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n");
+    let settings = ["share.auto.offset.reset=earliest", "ottla.share.retry.backoff.ms=0"];
+    said(&broker, &[&["config", "set", "group", "queue"][..], &settings].concat());
+    broker
+}
+
+#[test]
+fn records_that_are_unread_in_the_pipe_are_delivered_again() {
+    let broker = ten_jobs();
+    for how in [["--group", "g"], ["--share", "queue"]] {
+        let consume = |count| [&["consume", "t", "--count", count][..], &how].concat();
+        let mut child = spawn(&broker, &consume("10"));
+        let mut output = child.stdout.take().expect("piped");
+        output.read_exact(&mut [0; 7]).expect("three records and a half");
+        interrupt(child.id());
+        assert_eq!(end_of(&mut child), Some(130), "{how:?}");
+
+        let mut child = spawn(&broker, &consume("7"));
+        child.stdout.take().expect("piped").read_exact(&mut [0]).expect("half a record");
+        assert_eq!(end_of(&mut child), Some(0), "{how:?}");
+        assert_eq!(said(&broker, &consume("7")), "3\n4\n5\n6\n7\n8\n9\n", "{how:?}");
+    }
+}
+
+#[test]
+fn a_member_waits_for_a_slow_reader_and_commits_its_progress() {
+    let broker = ten_jobs();
+    let mut child = spawn(&broker, &["consume", "t", "--group", "g", "--count", "5"]);
+    let mut output = child.stdout.take().expect("piped");
+    output.read_exact(&mut [0; 4]).expect("two records");
+    let committed = || rows(&broker, &["group", "describe", "g"])[0]["committed"].clone();
+    repeat_until(TIMEOUT, "a commit", || (committed() == 2).then_some(()));
+    output.read_exact(&mut [0; 6]).expect("three more");
+    drop(output);
+    assert_eq!((end_of(&mut child), committed()), (Some(0), 5.into()));
+}
+
+#[test]
+fn a_reader_that_waits_for_the_exit_is_not_waited_for_forever() {
+    let broker = ten_jobs();
+    let children = [["--group", "g"], ["--share", "queue"]]
+        .map(|how| spawn(&broker, &[&["consume", "t", "--count", "1"][..], &how].concat()));
+    for mut child in children {
+        assert_eq!(end_of(&mut child), Some(1));
+        assert!(errors_of(&mut child).contains("nothing has read the output"));
+    }
+    assert_eq!(said(&broker, &["consume", "t", "--group", "g", "--count", "1"]), "0\n");
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn commands_that_delete_or_rewind_never_guess() {
         ("group reset readers --all-topics -p 7 --to end", 3, "no offsets for partitions 7"),
         ("group reset reader -t t --to end --dry-run", 0, "would be created; did you mean \"readers\"?"),
         ("consume t --from 5m --to 10m", 2, "--from is after --to"),
-        ("consume t --from 20260131", 0, "use 2026-01-31"),
+        ("consume t --from 20260131", 2, "use 2026-01-31"),
         ("topic delete -r t u-* --dry-run", 0, "no topic matches u-* (did you mean 'u-.*'?)"),
         ("topic list t u", 0, "there is no topic u"),
         ("topic move u --cancel", 3, "topic u"),

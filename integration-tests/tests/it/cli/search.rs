@@ -1,7 +1,6 @@
 //! `ottla consume` with `--filter`, `--select`, `--latest` and `--schema-file`, and out-of-order timestamps.
 
 use std::io::Read as _;
-use std::ops::Range;
 
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::cli::{
@@ -64,9 +63,13 @@ fn selected_fields_are_printed_as_json_or_csv() {
         "\"id\",\"to.city\"\n9223372036854775807,\"'=1,\"\"a\"\"\"\n-2,\n"
     );
     assert_eq!(quiet(&broker, "consume t --select id --csv --filter id=7"), "\"id\"\n");
-    let (output, errors) = run(&broker, "consume t --select to.city --csv --from 1", 0);
-    assert_eq!(output, "\"to.city\"\n\"\"\n\"\u{fffd}\"\n");
-    assert_has(&errors, "replaced in 1 cell");
+    assert_eq!(
+        quiet(&broker, "consume t --select to.city --csv --from 1"),
+        "\"to.city\"\n\"\"\n\"\u{1b}\"\n"
+    );
+    let long = "x".repeat(40_000);
+    send(&broker, "long", [json!({"value": {"text": long}})]);
+    assert_eq!(quiet(&broker, "consume long --select text --csv"), format!("\"text\"\n\"{long}\"\n"));
     assert_has(&run(&broker, "consume t --select to.cty", 1).1, "to.city");
     assert_eq!(run(&broker, "consume absent --select id --csv", 3).0, "");
     for (options, error) in [
@@ -86,7 +89,9 @@ fn notes_are_printed_however_a_search_ends() {
     said_with(&broker, &["produce", "t"], b"not JSON\n{\"id\":1}\n");
     let note = "1 of 2 records could not be decoded";
     for options in ["", "--count 1", "--follow --count 1"] {
-        assert_has(&run(&broker, &format!("consume t --filter id=1 {options}"), 1).1, note);
+        for filter in ["--filter", "--where"] {
+            assert_has(&run(&broker, &format!("consume t {filter} id=1 {options}"), 1).1, note);
+        }
     }
     let mut child = spawn(&broker, &["consume", "t", "--filter", "id=1", "--follow", "--count", "2"]);
     let lines = lines_of(child.stdout.take());
@@ -97,7 +102,7 @@ fn notes_are_printed_however_a_search_ends() {
 
     let mut child = spawn(&broker, &["consume", "t", "--filter", "id=1", "--follow"]);
     child.stdout.take().expect("piped").read_exact(&mut [0]).expect("the match");
-    assert_eq!(end_of(&mut child), Some(0));
+    assert_eq!(end_of(&mut child), Some(1));
     assert_has(&errors_of(&mut child), note);
 }
 
@@ -158,6 +163,28 @@ fn latest_filters_the_current_value_of_each_key() {
     let (output, errors) = run(&broker, "consume t --latest --latest-memory 600", 2);
     assert_eq!(output, "");
     assert_has(&errors, "raise --latest-memory");
+
+    send(&broker, "t", [json!({"partition": 1, "key": "moved", "value": null, "timestamp_ms": 2})]);
+    assert_has(&run(&broker, "consume t --latest", 1).1, "have the same key and timestamp");
+}
+
+#[test]
+fn a_time_range_has_exactly_its_records() {
+    let broker = broker();
+    let timestamps = [5, 10, 6, 20, 19, 86_400_000, 11, 30];
+    send(&broker, "t", timestamps.map(|ms| json!({"key": "k", "value": "v", "timestamp_ms": ms})));
+    for (options, expected) in [
+        ("--from @10 --to @20", "10,19,11,"),
+        ("--from @15 --to @20", "19,"),
+        ("--from @20", "20,86400000,30,"),
+        ("--from @20 --follow --count 2", "20,86400000,"),
+        ("--from 2 --to @11", "6,"),
+        ("--tail 2 --to @20", "19,11,"),
+        ("--latest --to @20", "11,"),
+        ("--latest --from @31", ""),
+    ] {
+        assert_eq!(quiet(&broker, &format!("consume t --kcat-format %T, {options}")), expected, "{options}");
+    }
 }
 
 #[test]
@@ -170,24 +197,6 @@ fn late_records_are_reported_with_a_filter_that_finds_them() {
         let options = text.split_once(lead).and_then(|(_, rest)| rest.split('`').next()).expect("advice");
         quiet(&broker, &format!("consume late --kcat-format %T, {options}"))
     };
-    assert_eq!(quiet(&broker, "consume ordered --kcat-format %T, --from @10 --to @20"), "10,19,");
-    for (from, to, printed, finding, exact) in [
-        (
-            10,
-            "--to @20",
-            "10,6,",
-            "includes 1 record from outside the time range, and leaves out 1 record",
-            "10,19,",
-        ),
-        (15, "--to @20", "", "leaves out 1 record", "19,"),
-        (20, "", "20,19,30,", "includes 1 record", "20,30,"),
-    ] {
-        let (output, errors) =
-            run(&broker, &format!("consume late --kcat-format %T, --from @{from} {to}"), 0);
-        assert_eq!(output, printed);
-        assert_has(&errors, finding);
-        assert_eq!(advised(&errors, " use "), exact);
-    }
 
     said(&broker, &["topic", "create", "copy"]);
     let (_, errors) = run(&broker, "replay late --into copy --yes --to @20", 0);
@@ -212,32 +221,18 @@ fn late_records_are_reported_with_a_filter_that_finds_them() {
 }
 
 #[test]
-fn a_distant_backfill_is_found_by_sampling() {
-    let broker = broker();
-    let fill = |timestamps: Range<i64>| {
-        let value = "x".repeat(20_000);
-        send(&broker, "t", timestamps.map(|ms| json!({"value": value, "timestamp_ms": ms})));
-    };
-    let line = "consume t --kcat-format %T, --from @10 --to @12";
-    fill(0..120);
-    let (output, errors) = run(&broker, line, 0);
-    assert_eq!(output, "10,11,");
-    assert_has(&errors, "was only sampled");
-    assert_eq!(quiet(&broker, &format!("{line} --count 1")), "10,");
-    fill(11..12);
-    assert_has(&run(&broker, line, 0).1, "leaves out at least 1 record");
-}
-
-#[test]
-fn append_times_cannot_be_late() {
+fn append_times_end_a_time_range_early_unless_producers_set_later_timestamps() {
     let broker = broker();
     said(&broker, &["topic", "create", "t", "--config", "message.timestamp.type=LogAppendTime"]);
-    send(&broker, "t", vec![json!({"value": "x".repeat(20_000)}); 120]);
+    send(&broker, "t", [json!({"value": "appended"})]);
     assert_eq!(quiet(&broker, "consume t --to @12"), "");
+    said(&broker, &["topic", "alter", "t", "--config", "message.timestamp.type=CreateTime"]);
+    send(&broker, "t", [json!({"value": "late", "timestamp_ms": 11})]);
+    assert_eq!(quiet(&broker, "consume t --to @12"), "late\n");
 }
 
 #[test]
-fn latest_reports_a_key_with_two_schema_ids() {
+fn latest_compares_keys_with_two_schema_ids_by_value() {
     let broker =
         BrokerOptions::default().set("ottla.registry.listener", format!("127.0.0.1:{}", free_port())).start();
     send(
@@ -246,7 +241,13 @@ fn latest_reports_a_key_with_two_schema_ids() {
         [("\0\0\0\0\x01\x02", Some("v")), ("\0\0\0\0\x02\x02", None)]
             .map(|(key, value)| json!({"key": key, "value": value})),
     );
-    assert_eq!(quiet(&broker, "consume t --latest"), "v\n");
+    assert_has(&run(&broker, "consume t --latest", 1).1, "different schema ids");
+    send(
+        &broker,
+        "longs",
+        ["\0\0\0\0\x01abc", "\0\0\0\0\x02abc"].map(|key| json!({"key": key, "value": "v"})),
+    );
+    assert_eq!(quiet(&broker, "consume longs --latest"), "v\nv\n");
     for name in ["int", "long"] {
         said_with(
             &broker,
@@ -255,7 +256,7 @@ fn latest_reports_a_key_with_two_schema_ids() {
                 .as_bytes(),
         );
     }
-    assert_has(&run(&broker, "consume t --latest", 0).1, "different schema ids");
+    assert_eq!(quiet(&broker, "consume t --latest"), "");
     assert_eq!(quiet(&broker, "consume t --latest --changes"), "");
 }
 
@@ -275,9 +276,7 @@ fn latest_follows_the_deletions_of_a_change_stream() {
     assert_eq!(offsets(""), ("1,2,".to_owned(), String::new()));
 
     send(&broker, "t", [record("int32", 2, event("d")), record("int64", 3, event("u"))]);
-    let (printed, notes) = offsets("");
-    assert_eq!(printed, "2,4,5,");
-    assert_has(&notes, "equal but differ in their bytes");
+    assert_eq!(offsets(""), ("4,5,".to_owned(), String::new()));
     assert_eq!(offsets("--changes"), ("5,".to_owned(), String::new()));
 
     send(&broker, "t", [json!({"value": event("t")}), record("int64", 4, event("c"))]);

@@ -67,7 +67,7 @@ fn latest_ignores_open_and_aborted_transactions() {
     let mut child = open_transaction(&broker, "id", &["-k", "p"]);
     let output = run(&broker, &["consume", "t", "--latest"]);
     assert_eq!(text(&output.stdout), "committed\n");
-    assert!(text(&output.stderr).contains("open transaction"));
+    assert_eq!((output.status.code(), text(&output.stderr)), (Some(0), String::new()));
     interrupt(child.id());
     end_of(&mut child);
     settled(&broker);
@@ -249,7 +249,7 @@ fn only_a_hanging_transaction_is_aborted_in_one_partition() {
     assert_fails(&abort("0", "0"), 2, "`ottla transaction abort 'known id'`");
     assert_fails(&abort("1", "1"), 3, "no open transaction begins at offset 1");
     assert_fails(&abort("2", "0"), 3, "the topic has 2 partitions");
-    assert_eq!(said(&broker, &["consume", "t"]), "");
+    assert_fails(&run(&broker, &["consume", "t"]), 1, "before an open transaction in t-1 at offset 0");
 
     assert_eq!(text(&abort("1", "0").stdout), "t-1: the transaction starting at offset 0 is aborted\n");
     assert_eq!(said(&broker, &["transaction", "hanging", "t"]), "no hanging transactions in 2 partitions\n");
@@ -299,9 +299,9 @@ fn reading_ends_at_a_marker_and_before_an_open_transaction() {
     said_with(&broker, &["produce", "t", "-p", "0"], b"later\n");
 
     let read = run(&broker, &["consume", "t"]);
-    assert_fails(&read, 0, "before an open transaction in t-0 at offset 2");
+    assert_fails(&read, 1, "before an open transaction in t-0 at offset 2");
     assert_eq!(text(&read.stdout), "first\n");
-    assert_eq!(said(&broker, &["consume", "t", "--to", "4"]), "first\n");
+    assert_eq!(said(&broker, &["consume", "t", "--to", "3"]), "first\n");
     assert_eq!(said(&broker, &["consume", "t", "--uncommitted"]), "first\nopen\nlater\n");
     assert_eq!(rows(&broker, &["topic", "describe", "t"])[0]["end"], 4);
     let as_member = || said(&broker, &["consume", "t", "--group", "g", "--idle-exit", "2s"]);

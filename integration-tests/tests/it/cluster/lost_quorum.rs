@@ -67,8 +67,9 @@ fn the_command_reads_and_describes_a_topic_on_the_last_broker() {
 
     let output = run(&cluster, &["consume", "t"]);
     let remarks = text(&output.stderr);
-    assert_eq!((text(&output.stdout).as_str(), output.status.code()), ("a\nb\n", Some(0)), "{remarks}");
+    assert_eq!((text(&output.stdout).as_str(), output.status.code()), ("a\nb\n", Some(1)), "{remarks}");
     assert!(remarks.contains("records from offset 2 on may exist on other brokers"), "{remarks}");
+    assert_eq!(said(&cluster, &["consume", "t", "--count", "1"]), "a\n");
     assert_eq!(said(&cluster, &["consume", "t", "--from", "-1", "--follow", "--count", "1"]), "b\n");
     let described = &rows(&cluster, &["topic", "describe", "t"])[0];
     assert_eq!((&described["replicas"][0], &described["end"]), (&json!(leader), &json!(null)), "{described}");

@@ -101,6 +101,7 @@ fn groups_that_use_a_recreated_topic_are_named() {
     said(&target, &["topic", "create", "t"]);
     said(&target, &["group", "reset", "modern", "-t", "t", "--to", "0"]);
     let mut consumer = spawn(&target, &["consume", "t", "-g", "classic", "-n", "1", "--format", "{offset}"]);
+    let _records = lines_of(consumer.stdout.take());
     await_stable_groups(&target, 1);
     for arguments in [&["restore", place, "--dry-run"][..], &["restore", place]] {
         let notes = told(&target, arguments, 0);
@@ -150,6 +151,7 @@ fn a_resync_and_a_failback_are_refused_while_consumers_wait() {
     told(&sibling, &["restore", place], 0);
     interrupt_restore(&target, place);
     let mut consumer = spawn(&target, &["consume", "t", "-n", "1", "-g", "classic"]);
+    let _records = lines_of(consumer.stdout.take());
     await_stable_groups(&target, 1);
     said(&source, &["topic", "delete", "t", "--yes"]);
     said(&source, &["topic", "create", "t"]);
