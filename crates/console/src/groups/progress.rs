@@ -1,11 +1,11 @@
 //! Whether a group gets further, and what has happened to it, as `ottla group why` shows them.
 
 use maud::{Markup, html};
+use ottla_admin::refusals;
 use ottla_admin::why::Finding;
 use ottla_admin::why::group::Surroundings;
 use ottla_admin::why::progress::{Progress, WatchedPartition, Why};
 use ottla_admin::why::stuck::Status;
-use ottla_admin::{omissions, refusals};
 use ottla_client_sdk::GroupEvent;
 use ottla_client_sdk::internals::counted;
 
@@ -20,11 +20,11 @@ const EVENTS_MAX: usize = 10;
 /// What stands above a group's findings.
 pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
     let sentences = why.outlook().map(|outlook| outlook.sentences).unwrap_or_default();
-    for text in why.unchecked() {
-        omissions::report(text.trim_end_matches('.'));
-    }
     html! {
         (verdict(why, findings, around))
+        @for text in why.unchecked() {
+            (page::notice(Tone::Neutral, html! { strong { "Incomplete" } ": " (with_code(text)) }))
+        }
         @if !sentences.is_empty() { p.muted { (sentences.join(" ")) } }
     }
 }
