@@ -383,6 +383,20 @@ def blocked_and_stopped_groups_are_named(visitor: Visitor) -> None:
     producer.abort_transaction(WAIT_S)
 
 
+def a_list_says_that_it_skips_late_records(visitor: Visitor) -> None:
+    visitor.create_topic("readings", "retention.ms=-1")
+    producer = Producer({"bootstrap.servers": BROKER, "queue.buffering.max.messages": 200_000})
+    # 0 stands for the current time.
+    for value, timestamp, count in [("punctual", 10**12, 1), ("", 0, 100_001), ("belated", 10**12, 1)]:
+        for _ in range(count):
+            producer.produce("readings", value, timestamp=timestamp)
+    assert producer.flush(WAIT_S) == 0
+    page = visitor.fetch("records", topic="readings", until="2002-01-01")
+    assert "punctual" in page and "arrived late may be missing" in page and "belated" not in page, page
+    page = visitor.fetch("records", topic="readings", until="2002-01-01", late="on")
+    assert "belated" in page and "Incomplete" not in page, page
+
+
 def a_compressed_record_is_sent_again(visitor: Visitor) -> None:
     visitor.create_topic("blanks")
     producer = Producer({"bootstrap.servers": BROKER, "compression.type": "gzip", "message.max.bytes": 4 << 20})
@@ -786,6 +800,7 @@ def every_page_opens(visitor: Visitor) -> None:
         visitor.open(path)
         expect(visitor.page.locator("h1")).to_be_visible()
         expect(visitor.page.locator(".failure")).to_have_count(0)
+    assert "no authorizer" in visitor.fetch("rights") and "SECURITY_DISABLED" not in visitor.fetch("errors")
     expect(visitor.main).to_contain_text("Healthy")
     expect(visitor.main.get_by_role("img", name="Records per second")).to_be_visible()
 
@@ -934,6 +949,8 @@ def browsing_causes_no_errors(visitor: Visitor) -> None:
             assert "Incomplete" not in visitor.fetch(path), path
             errors = visitor.fetch("errors", q="ottla-console")
             assert "data-error" not in errors, (path, text_of(errors))
+        alice.fetch("records", 403, topic="salaries")
+        assert "data-error" in visitor.fetch("errors", q="ottla-console"), "a real denial is listed"
 
 
 def the_audit_trail_shows_an_acl_for_a_group(visitor: Visitor) -> None:
@@ -1048,6 +1065,7 @@ VISITS = [
             a_compressed_record_is_sent_again,
             records_are_shown_copied_and_exported,
             an_export_is_whole_or_fails,
+            a_list_says_that_it_skips_late_records,
             a_double_click_sends_one_record,
             blocked_and_stopped_groups_are_named,
             records_of_transactions_are_marked,

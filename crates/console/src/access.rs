@@ -9,7 +9,8 @@ use axum::Router;
 use axum::routing::{get, post};
 use maud::{Markup, html};
 use ottla_admin::audit::{SETTING, TOPIC};
-use ottla_client_sdk::Operation;
+use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_client_sdk::{ConfigEntry, Operation, Resource};
 
 use crate::page::{self, Failure, Page, Section};
 use crate::permissions::Target;
@@ -35,9 +36,31 @@ async fn list_users(visit: Visit) -> Page {
 
 async fn list_acls(visit: Visit) -> Page {
     match visit.require("Listing ACLs", Operation::Describe, Target::Cluster).await {
+        Ok(()) if lacks_authorizer(&visit).await => {
+            let hint =
+                "All clients have full access. To enable ACLs, set authorizer.class.name on the brokers.";
+            Page::new(
+                Section::Rights,
+                "ACLs",
+                page::card("", page::empty("This cluster has no authorizer", hint)),
+            )
+        }
         Ok(()) => rights::list(visit).await,
         Err(failure) => Page::new(Section::Rights, "ACLs", failure.notice()),
     }
+}
+
+/// Asking such a cluster for its ACLs would be recorded as an error. False if it is unknown.
+async fn lacks_authorizer(visit: &Visit) -> bool {
+    let admin = visit.admin();
+    let settings = async {
+        let Some(broker) = admin.describe_cluster().await?.brokers.pop() else { return Ok(Vec::new()) };
+        admin.describe_configs(&Resource::Broker(broker.id)).await
+    };
+    let is_unset =
+        |entry: &ConfigEntry| entry.key == "authorizer.class.name" && entry.value.as_deref() == Some("");
+    visit.may(Operation::DescribeConfigs, Target::Cluster).await
+        && briefly(PATIENCE, settings).await.is_some_and(|entries| entries.iter().any(is_unset))
 }
 
 async fn list_quotas(visit: Visit) -> Page {

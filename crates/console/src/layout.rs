@@ -128,11 +128,16 @@ fn cluster_state(page: &Page, state: Option<&ClusterState>) -> Markup {
 
 /// The element is always there, so that a refresh can fill it.
 fn incomplete(omissions: &Omissions) -> Markup {
+    let content = html! {
+        strong { "Incomplete: " }
+        @match omissions.texts() {
+            [text] => { (with_code(text)) "." },
+            all => ul { @for text in all { li { (with_code(text)) } } },
+        }
+    };
     html! {
-        div.stack #omissions data-live role="status" hidden[omissions.is_empty()] {
-            @for text in omissions.texts() {
-                (page::notice(Tone::Warn, html! { strong { "Incomplete: " } (with_code(text)) "." }))
-            }
+        div #omissions data-live role="status" hidden[omissions.is_empty()] {
+            @if !omissions.is_empty() { (page::notice(Tone::Warn, content)) }
         }
     }
 }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use ottla_admin::halted::{self, Halt};
 use ottla_admin::lookups::{PATIENCE, checked};
 use ottla_admin::omissions;
-use ottla_client_sdk::{Admin, Error, GroupListing};
+use ottla_client_sdk::{Admin, GroupListing};
 
 use super::stuck::Stuck;
 use crate::page::{self, Tone};
@@ -16,6 +16,7 @@ use crate::visit::Visit;
 
 /// How many the overview names.
 const NAMED_MAX: usize = 10;
+const SUBJECT: &str = "blocked and stopped groups";
 const CHECK_MAX: Duration = PATIENCE.saturating_mul(3);
 
 pub(crate) struct Marks {
@@ -26,12 +27,12 @@ pub(crate) struct Marks {
 
 impl Marks {
     pub async fn ask(admin: &Admin) -> Marks {
+        // As in `Stuck::ask`, a broker that has just died must not hold up the page.
         let halts = async {
-            let groups = admin.list_groups().await?;
-            Ok::<_, Error>((halted::of_groups(admin, &groups).await?, groups))
+            let groups = checked(SUBJECT, 2 * PATIENCE, admin.list_groups()).await?;
+            Ok::<_, String>((checked(SUBJECT, CHECK_MAX, halted::of_groups(admin, &groups)).await?, groups))
         };
-        let (stuck, halts) =
-            tokio::join!(Stuck::ask(admin), checked("blocked and stopped groups", CHECK_MAX, halts));
+        let (stuck, halts) = tokio::join!(Stuck::ask(admin), halts);
         let (mut halts, groups) = halts.map_err(omissions::report).unwrap_or_default();
         for group in groups.iter().filter(|group| stuck.words(group).starts_with("stuck")) {
             halts.remove(&group.id);
