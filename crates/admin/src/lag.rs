@@ -14,6 +14,7 @@ pub use self::readable::Readable;
 pub(crate) use self::readable::first_record;
 pub use self::time::{TIMED_PARTITIONS_MAX, measure_time};
 use crate::lookups::{End, Leaders, Lookups};
+use crate::omissions;
 
 /// The lag of all partitions of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -171,7 +172,7 @@ fn places(group: &DescribedGroup, committed: &Committed) -> BTreeSet<TopicPartit
     committed.keys().chain(assigned.filter(|it| !is_own_changelog(&group.id, &it.topic))).cloned().collect()
 }
 
-/// The partitions of a group, in order.
+/// The partitions of a group, in order. An unknown end is reported as an omission.
 ///
 /// # Errors
 /// Errors that keep the coordinator from answering, and those of complete lookups.
@@ -180,7 +181,16 @@ pub async fn of_group(
     group: &DescribedGroup,
 ) -> Result<Vec<ConsumedPartition>, Error> {
     let committed = committed(lookups.admin, group).await?;
-    Ok(partitions_of(lookups, &[(group.clone(), committed)], &|_| true).await?.concat())
+    let partitions = partitions_of(lookups, &[(group.clone(), committed)], &|_| true).await?.concat();
+    report_gaps(lookups);
+    Ok(partitions)
+}
+
+/// Reports what the lookups of lags have left out.
+pub fn report_gaps(lookups: &Lookups<'_>) {
+    for (what, why) in &lookups.gaps {
+        omissions::report(format!("the lag of some {what} is unknown: {why}"));
+    }
 }
 
 /// A group of a list.
@@ -241,6 +251,16 @@ fn partitions_of<'a>(
             }
             places.retain(is_wanted);
             all.push(with_ends(group, committed, places, &ends));
+        }
+        if let Some(unknown) =
+            all.iter().flatten().find(|it| it.end.is_none()).filter(|_| lookups.gaps.is_empty())
+        {
+            let place = &unknown.place;
+            let why = match counts.contains_key(&place.topic) {
+                true => format!("{place} has no leader"),
+                false => format!("topic {} was deleted, or requires the Describe permission", place.topic),
+            };
+            lookups.gaps.push(("partitions", why));
         }
         readable::examine(lookups.admin, &leaders, all.iter_mut().flatten().collect()).await;
         for partitions in &mut all {

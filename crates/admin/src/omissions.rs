@@ -61,6 +61,13 @@ pub async fn collect<T>(work: impl Future<Output = T>) -> (T, Omissions) {
     COLLECTED.scope(RefCell::default(), async { (work.await, COLLECTED.with(RefCell::take)) }).await
 }
 
+/// Whether the result that is being made has an omission so far.
+pub fn exist() -> bool {
+    COLLECTED
+        .try_with(|collected| !collected.borrow().is_empty())
+        .unwrap_or_else(|_| !of_process().is_empty())
+}
+
 /// Calls `listener` for each new omission of the process. Only the first listener is kept.
 pub fn listen(listener: fn(&str)) {
     LISTENER.get_or_init(|| listener);

@@ -211,19 +211,23 @@ pub(crate) struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    /// What the cluster does not tell is a gap.
-    pub fn errors<'a>(&'a self, admin: &'a Admin) -> BoxFuture<'a, Related> {
+    /// What the cluster does not tell is an omission. The errors of other users are missed only if the question `is_open`: that is,
+    /// if something is wrong with the subject.
+    pub fn errors<'a>(&'a self, admin: &'a Admin, is_open: bool) -> BoxFuture<'a, Related> {
         Box::pin(async move {
-            match list(admin, &ErrorFilter::default()).await {
-                Ok(all) => self.select(all),
+            let mut report = match admin.list_errors(&ErrorFilter::default()).await {
+                Ok(report) => report,
+                Err(Error::Unsupported { .. }) => return Related { entries: Vec::new(), gaps: Vec::new() },
                 Err(error) => {
-                    let gap = match error {
-                        Error::Unsupported { .. } => NOT_REMEMBERED.to_owned(),
-                        error => format!("cannot list recent errors: {error}"),
-                    };
-                    Related { entries: Vec::new(), gaps: vec![gap] }
+                    crate::omissions::report(format!("cannot list recent errors: {error}"));
+                    return Related { entries: Vec::new(), gaps: Vec::new() };
                 }
-            }
+            };
+            briefly(PATIENCE, crate::brokers::add_fenced(admin, &mut report.silent_brokers)).await;
+            report.is_own_only &= is_open;
+            report.is_incomplete &= is_open;
+            gaps(&report).into_iter().for_each(crate::omissions::report);
+            self.select(Refusals { entries: merged(report.entries), gaps: Vec::new() })
         })
     }
 
@@ -289,9 +293,8 @@ fn is_of_a_tool(one: &RememberedError) -> bool {
     const VERBS: [&str; 9] =
         ["Describe", "List", "Explain", "Create", "Delete", "Alter", "Incremental", "Elect", "OffsetDelete"];
     match one.api.as_deref() {
+        _ if ottla_client_sdk::internals::is_own_tool(&one.client_id) => true,
         None | Some("ListOffsets") => false,
-        // The command and the console, when they look for a topic.
-        Some("Metadata") => matches!(one.client_id.as_str(), "ottla-cli" | "ottla-console"),
         Some(api) => api.ends_with("Describe") || VERBS.iter().any(|verb| api.starts_with(verb)),
     }
 }
@@ -346,6 +349,7 @@ mod tests {
             ("stranger EndTxn - - other", ""),
             ("stranger SaslAuthenticate", ""),
             ("ottla-cli Metadata orders", ""),
+            ("ottla-console FindCoordinator - g", ""),
             ("ottla ConsumerGroupDescribe - g", ""),
             ("ottla DeleteGroups - g", ""),
         ];

@@ -31,7 +31,7 @@ pub fn show(
     findings: &[Finding],
     out: &mut OutputWriter,
 ) -> Result<()> {
-    for finding @ Finding { cause, text, evidence, remedy, topic, is_hint, record } in findings {
+    for finding @ Finding { cause, text, evidence, remedy, topic, is_hint, record, .. } in findings {
         if out.is_json() {
             let (hint, topic) = (*is_hint, topic.as_deref());
             let (partition, offset) =
@@ -39,7 +39,7 @@ pub fn show(
             out.json(&FindingRow {
                 kind,
                 group,
-                cause,
+                cause: cause.name(),
                 hint,
                 topic,
                 partition,

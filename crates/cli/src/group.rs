@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ottla_admin::lag::{self, Lag};
+use ottla_admin::lag::{self, Lag, TIMED_PARTITIONS_MAX};
 use ottla_admin::lookups::Lookups;
+use ottla_admin::omissions;
 use ottla_admin::units::duration_text;
 use ottla_admin::why::stuck::{Status, StatusFields, Survey};
 use ottla_client_sdk::{DescribedGroup, GroupMember, GroupType, TopicPartition};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::output::{Column, Highlight, remark};
+use crate::output::{Column, Highlight};
 use crate::session::Session;
 use delete_offsets::DeleteOffsetsArgs;
 use reset::ResetArgs;
@@ -161,14 +162,10 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
         .collect();
     let mut lookups = Lookups::partial(&admin, SILENCE_MAX);
     let listed = if with_lag { lag::of_groups(&mut lookups, &wanted).await? } else { BTreeMap::new() };
-    for (what, why) in lookups.gaps {
-        remark(&format!("ottla: the lag of some {what} is unknown: {why}"));
-    }
+    lag::report_gaps(&lookups);
     let survey =
         if listed.is_empty() { Survey::default() } else { Survey::of(&admin, &wanted, Some(&listed)).await };
-    if let Some(gap) = &survey.gap {
-        remark(&format!("ottla: {gap}"));
-    }
+    survey.gap.iter().for_each(omissions::report);
     let rows: Vec<GroupRow> = wanted
         .iter()
         .map(|group| {
@@ -257,7 +254,20 @@ async fn describe(id: &str, with_time: bool, session: &mut Session) -> Result<()
     let group = admin.describe_group(id).await?;
     let mut consumed_partitions = lag::of_group(&mut Lookups::complete(&admin), &group).await?;
     if with_time {
-        lag::measure_time(&session.client, &mut consumed_partitions).await;
+        for some in consumed_partitions.chunks_mut(TIMED_PARTITIONS_MAX) {
+            lag::measure_time(&session.client, some).await;
+        }
+        if let Some(it) = consumed_partitions.iter().find(|it| it.unread() > Some(0) && it.lag_ms.is_none()) {
+            let why = if it.readable.is_attempted {
+                "no timestamp could be read"
+            } else {
+                "that requires the Read permission"
+            };
+            omissions::report(format!(
+                "the lag in time is unknown for some partitions, such as {}: {why}",
+                it.place
+            ));
+        }
     }
     let mut readers: BTreeMap<&TopicPartition, Vec<&str>> = BTreeMap::new();
     for member in &group.members {

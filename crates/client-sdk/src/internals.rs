@@ -14,9 +14,11 @@ pub use crate::admin::explain_broker::{
     BrokerHealth, explain_copies, explain_health, explain_history, pending_topics, pinned,
     pinned_to_connected,
 };
-pub use crate::admin::findings::evidence::{commit_patience_ms, is_own_changelog};
-pub use crate::admin::findings::gather::consumer_connections;
+pub use crate::admin::findings::diagnose;
+pub use crate::admin::findings::evidence::{commit_patience_ms, is_own_changelog, is_own_tool};
+pub use crate::admin::findings::gather::{consumer_connections, gap};
 pub use crate::admin::findings::overdue::Overdue;
+pub use crate::admin::findings::state_topics::transaction_outage;
 pub use crate::admin::findings::wording::{command, counted, option};
 pub use crate::admin::group_types::streams_group;
 use crate::connection::Connection;

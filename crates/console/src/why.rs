@@ -15,8 +15,8 @@ pub(crate) fn findings(visit: &Visit, group: Option<&str>, findings: &[Finding])
     html! {
         @for finding in findings {
             @let tone = if finding.is_hint { Tone::Info } else { Tone::Warn };
-            div.finding.hint[finding.is_hint] data-cause=(finding.cause) {
-                h3 { (page::badge(tone, finding.cause)) " " (finding.text) }
+            div.finding.hint[finding.is_hint] data-cause=(finding.cause.name()) {
+                h3 { (page::badge(tone, finding.cause.name())) " " (finding.text) }
                 @if !finding.evidence.is_empty() { ul { @for line in &finding.evidence { li { (line) } } } }
                 p {
                     strong { "What to do: " }

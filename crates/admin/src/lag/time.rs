@@ -25,7 +25,9 @@ pub fn measure_time<'a>(client: &'a Client, partitions: &'a mut [ConsumedPartiti
         for partition in partitions {
             match (partition.unread(), partition.committed) {
                 (Some(0), _) => partition.lag_ms = Some(0),
-                (Some(_), Some(_)) => behind.push((partition.next(), partition)),
+                (Some(_), Some(_)) if partition.readable.is_attempted => {
+                    behind.push((partition.next(), partition))
+                }
                 _ => {}
             }
         }

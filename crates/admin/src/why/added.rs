@@ -19,7 +19,7 @@ use ottla_protocol::generated::explain_clients::ExplainedConnection;
 
 use super::Finding;
 use super::course::{Course, Track};
-use super::stuck::STANDS_STILL;
+use super::progress::UNASSIGNED;
 use crate::growth::share_group_may_skip;
 use crate::growth::streams::{self, Misfit, Topology};
 use crate::lag::ConsumedPartition;
@@ -32,10 +32,12 @@ const CLOCKS_APART_MS: i64 = 1000;
 #[derive(Default)]
 pub(super) struct Added {
     findings: Vec<Finding>,
-    /// See [`super::progress::Why::unchecked`].
+    /// What could not be checked.
     pub unchecked: Vec<String>,
     /// The partitions in which the group has started at the end, with that offset.
     skipped: BTreeMap<TopicPartition, i64>,
+    /// The topics with such a partition in which the group has not committed since.
+    uncommitted: BTreeSet<String>,
     /// The partitions that a running group has not noticed.
     unnoticed: BTreeSet<TopicPartition>,
 }
@@ -177,7 +179,7 @@ impl Added {
             match misfits(admin, group, &facts).await {
                 Some(misfits) => added.judge_streams(group, &misfits),
                 None => added.unchecked.push(
-                    "The brokers did not respond in time, so the group was not checked for internal topics of Kafka Streams."
+                    "the internal topics of Kafka Streams could not be checked: no response in time"
                         .to_owned(),
                 ),
             }
@@ -185,7 +187,7 @@ impl Added {
                 added.judge_topic(group, topic, partitions, now_ms);
             }
             if let Some((what, why)) = lookups.gaps.first() {
-                added.unchecked.push(format!("Some {what} could not be checked for skipped records: {why}."));
+                added.unchecked.push(format!("some {what} could not be checked for skipped records: {why}"));
             }
             added
         })
@@ -193,19 +195,23 @@ impl Added {
 
     /// Adds its findings, and removes the guesses that they refute. Problems stay before hints.
     pub fn revise(&self, findings: &mut Vec<Finding>) {
-        if self.findings.iter().any(|it| it.cause == rules::INTERNAL_TOPIC_MISMATCH && !it.is_hint) {
-            findings.retain(|it| it.cause != Cause::NobodyReads.name());
+        if self.findings.iter().any(|it| it.cause == Cause::InternalTopicMismatch && !it.is_hint) {
+            findings.retain(|it| it.cause != Cause::NobodyReads);
         }
         // Skipped records look like unread ones until the group commits.
         let has_skipped = |topic: &String| self.skipped.keys().any(|place| place.topic == *topic);
-        findings.retain(|it| {
-            let is_explained =
-                it.cause == Cause::StartedAtEnd.name() || (it.cause == STANDS_STILL && it.record.is_none());
-            !is_explained || !it.topic.as_ref().is_some_and(has_skipped)
+        findings.retain(|it| match (it.cause, &it.topic) {
+            (Cause::StartedAtEnd, Some(topic)) => !has_skipped(topic),
+            (Cause::StandsStill, Some(topic)) => it.record.is_some() || !self.uncommitted.contains(topic),
+            _ => true,
         });
         let first_hint = findings.iter().position(|it| it.is_hint).unwrap_or(findings.len());
         findings.splice(first_hint..first_hint, self.findings.iter().cloned());
         findings.sort_by_key(|finding| finding.is_hint);
+    }
+
+    pub fn has_unassigned(&self) -> bool {
+        !self.unnoticed.is_empty()
     }
 
     /// Corrects the reason for a partition's progress.
@@ -215,9 +221,7 @@ impl Added {
                 format!("the group skipped the records before offset {offset}, and has not committed since")
             }
             Some(offset) => format!("{reason}, but the group skipped records before offset {offset}"),
-            None if self.unnoticed.contains(&partition.place) => {
-                "the partition is not assigned yet".to_owned()
-            }
+            None if self.unnoticed.contains(&partition.place) => UNASSIGNED.to_owned(),
             None => reason,
         }
     }

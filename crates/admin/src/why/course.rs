@@ -10,15 +10,14 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::internals::{SingleFetcher, commit_patience_ms, is_own_changelog};
-use ottla_client_sdk::{
-    Admin, Client, DescribedGroup, GroupType, Isolation, Position, Resource, TopicPartition,
-};
+use ottla_client_sdk::{Admin, DescribedGroup, GroupType, Isolation, Position, Resource, TopicPartition};
 
 use super::backoff::Backoffs;
 use super::shapes::{self, Curve, LASTING_MS, Point};
 use crate::history::{HOUR, History, Kind, Measure, Query, Subject};
 use crate::lag::{ConsumedPartition, first_record};
-use crate::lookups::{Lookups, PATIENCE, briefly};
+use crate::lookups::{Lookups, PATIENCE, briefly, checked};
+use crate::omissions;
 
 /// Of more partitions, coarser curves are asked for.
 pub(super) const FINE_PARTITIONS_MAX: usize = 500;
@@ -131,17 +130,18 @@ impl Trend {
 }
 
 impl Course {
-    /// `None` if the cluster keeps no history, or does not tell it soon.
+    /// `None` if the cluster keeps no history, or does not tell it soon, which is an omission.
     pub fn ask<'a>(
-        client: &'a Client,
+        admin: &'a Admin,
         group: &'a DescribedGroup,
         consumed: &'a [ConsumedPartition],
         backoffs: &'a Backoffs,
     ) -> BoxFuture<'a, Option<Course>> {
         Box::pin(async move {
-            let admin = &client.admin();
-            let [of_group, of_topics] = Course::histories(admin, &[(group, consumed)]).await?;
+            let histories = Course::histories(admin, &[(group, consumed)]).await;
+            let [of_group, of_topics] = histories.map_err(omissions::report).ok()??;
             if of_group.silent_brokers.contains(&group.coordinator) {
+                omissions::report(format!("the history of broker {} is unavailable", group.coordinator));
                 return None;
             }
             let is_share = group.group_type == GroupType::Share;
@@ -153,14 +153,14 @@ impl Course {
             let asked = asked.take(CONFIGURED_TOPICS_MAX).map(|tracks| course.ask_retention(admin, tracks));
             course.retention = join_all(asked).await.into_iter().flatten().collect();
             course.count_readers(&of_topics);
-            course.find_first_unread(client).await;
+            course.find_first_unread(admin).await;
             Some(course)
         })
     }
 
     /// Looks up the record that the finding of each stuck topic names, if the user may read it.
-    async fn find_first_unread(&mut self, client: &Client) {
-        let fetcher = &SingleFetcher::new(client, Isolation::Committed);
+    async fn find_first_unread(&mut self, admin: &Admin) {
+        let fetcher = &SingleFetcher::for_lag(admin);
         let (mut seen, mut asked) = (BTreeSet::new(), Vec::new());
         for (track, _) in self.standstills() {
             // Partitions without a commit may be left to another finding.
@@ -182,11 +182,11 @@ impl Course {
         }
     }
 
-    /// The histories of groups and of their topics, for [`Course::new`].
+    /// The histories of groups and of their topics, for [`Course::new`]; `None` if the cluster keeps none.
     pub fn histories<'a>(
         admin: &'a Admin,
         groups: &'a [(&DescribedGroup, &[ConsumedPartition])],
-    ) -> BoxFuture<'a, Option<[History; 2]>> {
+    ) -> BoxFuture<'a, Result<Option<[History; 2]>, String>> {
         let consumed = || groups.iter().flat_map(|(_, consumed)| *consumed);
         let (age_max, step) = match consumed().count() {
             ..=FINE_PARTITIONS_MAX => (HOUR, Duration::ZERO),
@@ -199,15 +199,18 @@ impl Course {
         Box::pin(async move {
             let kinds = [Kind::Group, Kind::GroupPartition];
             let query = Query { kinds: &kinds, groups: &ids, age_max, step, ..Query::default() };
-            let of_groups = briefly(2 * PATIENCE, History::ask(admin, &query)).await??;
+            let of_groups = checked("the group's history", 2 * PATIENCE, History::ask(admin, &query)).await?;
+            let Some(of_groups) = of_groups else { return Ok(None) };
             let kinds =
                 if has_share { &[Kind::Partition, Kind::GroupPartition][..] } else { &[Kind::Partition] };
             let query = Query { kinds, topics: &topics, age_max, step, ..Query::default() };
             let of_topics = match topics.is_empty() {
-                true => History::default(),
-                false => briefly(2 * PATIENCE, History::ask(admin, &query)).await??,
+                true => Some(History::default()),
+                false => {
+                    checked("the history of its topics", 2 * PATIENCE, History::ask(admin, &query)).await?
+                }
             };
-            Some([of_groups, of_topics])
+            Ok(of_topics.map(|of_topics| [of_groups, of_topics]))
         })
     }
 

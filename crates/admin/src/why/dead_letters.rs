@@ -9,10 +9,11 @@ use ottla_client_sdk::{
     Admin, ConsumerRecord, Error, Isolation, Operation, Position, Resource, Topic, TopicPartition,
 };
 
-use super::Finding;
+use super::{Cause, Finding, needed};
 use crate::dead_letters::{DeadLetter, GROUP_HEADER, TOPIC_SETTING};
 use crate::filter::{Condition, Filter};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
+use crate::omissions;
 use crate::replay_progress::{Checkpoint, Checkpoints, group_id};
 use crate::times::ago;
 
@@ -25,16 +26,27 @@ const REJECTED: &str = "Offset rejected by client.";
 /// `None` if there are none, or the user may not describe the group's settings or the topic.
 pub(super) fn find<'a>(admin: &'a Admin, id: &'a str) -> BoxFuture<'a, Option<Finding>> {
     Box::pin(async move {
-        let settings = briefly(PATIENCE, admin.describe_configs(&Resource::Group(id.to_owned()))).await?;
+        let settings =
+            needed("the dead letters", PATIENCE, admin.describe_configs(&Resource::Group(id.to_owned())))
+                .await?;
         let setting = settings.into_iter().find(|entry| entry.key == TOPIC_SETTING)?;
         let name = setting.value.filter(|name| !name.is_empty())?;
-        let topic = briefly(PATIENCE, admin.list_topics()).await?.into_iter().find(|it| it.name == name)?;
+        let topic = needed("the dead letters", PATIENCE, admin.list_topics())
+            .await?
+            .into_iter()
+            .find(|it| it.name == name)?;
 
         let (leaders, mut lookups) = (Leaders::of([&topic]), Lookups::partial(admin, PATIENCE));
         let starts = lookups.offsets(&leaders, Position::Beginning, Isolation::Uncommitted).await.ok()?;
         let ends = lookups.offsets(&leaders, Position::End, Isolation::Uncommitted).await.ok()?;
+        if let Some((_, why)) = lookups.gaps.first() {
+            omissions::report(format!("the dead letters could not be checked: {why}"));
+        }
         let condition = group_condition(id);
-        let mut replayed = briefly(PATIENCE, replayed(admin, &topic, &condition)).await.unwrap_or_default();
+        let mut replayed =
+            needed("the replays of dead letters", PATIENCE, replayed(admin, &topic, &condition))
+                .await
+                .unwrap_or_default();
         let mut waiting = Checkpoints::new();
         for (place, start) in starts {
             let Some(end) = ends.get(&place) else { continue };
@@ -72,14 +84,17 @@ fn finding(topic: &str, count: i64, letters: &[(i64, DeadLetter)], filter: &str)
         "Topic {topic} has {} for records that were rejected or used up their deliveries, and have not been replayed.",
         counted(count, "dead letter")
     );
-    let remedy = format!(
-        "Correct the cause, then send the records again with {}, before retention deletes them from their original topic. To discard the dead letters, use {}.",
-        command("replay", topic, filter),
-        command("topic purge", topic, "")
+    let mut remedy = format!(
+        "Correct the cause, then send the records again with {}, before retention deletes them from their original topic.",
+        command("replay", topic, filter)
     );
-    let finding = Finding::new("dead-letters", text, letters.iter().filter_map(line).collect(), remedy);
+    // Purging a shared topic would also discard the dead letters of other groups.
+    if filter.is_empty() {
+        remedy += &format!(" To discard the dead letters, use {}.", command("topic purge", topic, ""));
+    }
+    let finding = Finding::new(Cause::DeadLetters, text, letters.iter().filter_map(line).collect(), remedy);
     let is_hint = letters.iter().all(|(_, letter)| is_rejected(letter));
-    Finding { topic: Some(topic.to_owned()), is_hint, ..finding }
+    finding.about(topic).hint_if(is_hint)
 }
 
 /// The value of `--header` that selects the group's dead letters.

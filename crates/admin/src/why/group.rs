@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_client_sdk::internals::pinned_to_connected;
+use ottla_client_sdk::internals::{diagnose, pinned_to_connected};
 use ottla_client_sdk::{Admin, Client, Error, Operation};
 
-use super::Finding;
-use super::progress::Why;
+use super::progress::{Progress, Why};
 use super::topic::{self, Evidence};
-use crate::brokers;
+use super::{Finding, lost_quorum};
 use crate::health::Survey;
 use crate::lookups::{PATIENCE, briefly};
 use crate::refusals::{Related, Subject};
+use crate::{brokers, omissions};
 
 /// The most topics of a group that are examined, and whose writers are looked up.
 const EXAMINED_TOPICS_MAX: usize = 3;
@@ -24,10 +24,12 @@ const WRITTEN_TOPICS_MAX: usize = 100;
 /// The lack of the right to describe the group; errors that keep its coordinator from answering, unless a lost quorum explains them.
 pub async fn findings(admin: &Admin, id: &str) -> Result<Vec<Finding>, Error> {
     let connected = pinned_to_connected(admin);
-    match tokio::join!(admin.diagnose_group(id), no_controller(&connected)) {
+    match tokio::join!(diagnose(admin, id), no_controller(&connected)) {
         (Err(_), Some(no_controller)) => Ok(vec![no_controller]),
         (found, no_controller) => {
-            Ok(no_controller.into_iter().chain(found?.into_iter().map(Finding::from)).collect())
+            let (found, gaps) = found?;
+            gaps.into_iter().for_each(omissions::report);
+            Ok(no_controller.into_iter().chain(found).collect())
         }
     }
 }
@@ -46,7 +48,7 @@ fn no_controller(admin: &Admin) -> BoxFuture<'_, Option<Finding>> {
         let mut survey = Survey::of(admin, cluster, None).await;
         survey.check_quorum(admin).await;
         let is_hint = survey.unresponsive_brokers.is_empty() && survey.blocked_writes.is_empty();
-        Some(Finding { is_hint, ..Finding::no_controller(&survey)? })
+        Some(lost_quorum(&survey)?.hint_if(is_hint))
     })
 }
 
@@ -59,7 +61,7 @@ pub struct Surroundings {
 }
 
 impl Surroundings {
-    /// `why` is `None` for a group that does not exist. What the cluster does not tell is left out.
+    /// `why` is `None` for a group that does not exist.
     pub fn of<'a>(
         client: &'a Client,
         id: &'a str,
@@ -100,10 +102,13 @@ impl Surroundings {
                 lacks_readers: members.is_empty(),
                 lacks_writers: examined.iter().any(Evidence::is_silent),
             };
-            Surroundings {
-                topic_findings: examined.iter().flat_map(Evidence::findings_for_readers).collect(),
-                errors: subject.errors(&admin).await,
-            }
+            let mut topic_findings: Vec<_> =
+                examined.iter().flat_map(Evidence::findings_for_readers).collect();
+            topic_findings.dedup();
+            topic_findings.retain(|finding| !findings.contains(finding));
+            let is_open =
+                why.is_none_or(|why| partitions.iter().any(|it| why.verdict(it).0 == Progress::Stuck));
+            Surroundings { topic_findings, errors: subject.errors(&admin, is_open).await }
         })
     }
 }

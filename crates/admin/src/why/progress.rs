@@ -16,9 +16,10 @@ use super::added::Added;
 use super::backoff::Backoffs;
 use super::course::{Course, Wait};
 use super::stuck::Status;
-use super::{Finding, SHORT_HISTORY_MS, dead_letters, span};
+use super::{Finding, SHORT_HISTORY_MS, dead_letters, hindrance, is_disconnected, span};
 use crate::lag::{self, ConsumedPartition};
 use crate::lookups::{Lookups, PATIENCE};
+use crate::omissions;
 use crate::times::now_ms;
 use crate::units::duration_in_sentence;
 
@@ -28,6 +29,8 @@ pub const COMMITS_APART_MAX: Duration = Duration::from_secs(6);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How long a partition may wait for its turn while its reader has no backlog elsewhere.
 const TURN_MAX: Duration = Duration::from_secs(300);
+pub(super) const UNASSIGNED: &str =
+    "the partition is not assigned yet: consumers notice added partitions when they refresh their metadata";
 
 /// Whether a group gets further in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +92,7 @@ impl Why {
         id: &'a str,
     ) -> BoxFuture<'a, Result<Why, Error>> {
         Box::pin(async move {
-            let admin = lookups.admin;
+            let admin = &client.admin();
             let explanation = match admin.explain_group(id).await {
                 Err(Error::Unsupported { .. }) => None,
                 explanation => Some(explanation?),
@@ -99,10 +102,11 @@ impl Why {
             let consumed = lag::of_group(lookups, &group).await?;
             let backoffs = Backoffs::of(admin, &consumed).await;
             let asked_ms = crate::times::now_ms();
-            let course = Course::ask(client, &group, &consumed, &backoffs).await;
+            let course = Course::ask(admin, &group, &consumed, &backoffs).await;
             let skew_ms = course.as_ref().map_or(0, |course| course.now_ms - asked_ms);
             let added =
                 Added::ask(admin, &group, explanation.as_ref(), &consumed, course.as_ref(), skew_ms).await;
+            added.unchecked.iter().for_each(omissions::report);
             let dead_letters =
                 if group.group_type == GroupType::Share { dead_letters::find(admin, id).await } else { None };
             let mut why =
@@ -115,19 +119,18 @@ impl Why {
     }
 
     /// Adds the findings of the group's history to those of [`super::group::findings`], and removes what it refutes. Leading findings
-    /// that are [final](Why::is_final) stay the first.
-    pub fn revise(&self, findings: &mut Vec<Finding>) {
+    /// that are [final](Why::is_final) stay the first. The findings also correct the reasons of [`Why::verdict`].
+    pub fn revise(&mut self, findings: &mut Vec<Finding>) {
+        self.partitions.iter_mut().for_each(|partition| partition.find_obstacle(findings));
         if self.has_moved() {
-            findings.retain(|finding| finding.cause != Cause::NobodyReads.name());
+            findings.retain(|finding| finding.cause != Cause::NobodyReads);
         }
         if !self.partitions.is_empty() && self.partitions.iter().all(WatchedPartition::is_done) {
             findings.retain(|finding| !assumes_unread_records(finding));
         }
-        for member in self.group.members.iter().filter(|member| self.awaits_retries(&member.id)) {
-            // Such findings name their member only in their text.
-            let name = format!(" {},", member.id);
-            findings.retain(|finding| !(assumes_unread_records(finding) && finding.text.contains(&name)));
-        }
+        findings.retain(|it| {
+            !(assumes_unread_records(it) && it.member_id.as_ref().is_some_and(|id| self.awaits_retries(id)))
+        });
         if let Some(course) = &self.course {
             course.revise(findings);
         }
@@ -135,14 +138,28 @@ impl Why {
         findings.extend(self.dead_letters.clone());
     }
 
-    /// What could not be checked, in sentences. Unless it is empty, the group is not known to be healthy.
-    pub fn unchecked(&self) -> &[String] {
-        &self.added.unchecked
+    /// Explains the group's state.
+    pub fn state_meaning(&self) -> &'static str {
+        let has_unassigned =
+            self.added.has_unassigned() || self.partitions.iter().any(|it| it.consumed.member.is_none());
+        match self.group.state.as_str() {
+            "Stable" if has_unassigned => "some partitions have no member",
+            "Stable" if self.group.group_type == GroupType::Share => "its members share the partitions",
+            "Stable" if self.partitions.is_empty() => "its members have no partitions",
+            "Stable" => "all partitions are assigned",
+            "NotReady" => "topics of its topology are missing or have the wrong number of partitions",
+            "Empty" => "it has no active members; its offsets are retained",
+            "PreparingRebalance" => "it is waiting for all members to rejoin",
+            "CompletingRebalance" => "the group leader is computing the assignment",
+            "Assigning" => "the coordinator is computing the assignment",
+            "Reconciling" => "partitions are being revoked and reassigned",
+            _ => "see the events",
+        }
     }
 
     /// Whether [`Why::revise`] neither removes a finding nor puts another before it.
     pub fn is_final(finding: &Finding) -> bool {
-        !finding.is_hint && !assumes_unread_records(finding) && finding.cause != Cause::StartedAtEnd.name()
+        !finding.is_hint && !assumes_unread_records(finding) && finding.cause != Cause::StartedAtEnd
     }
 
     /// `None` if the brokers keep no history, or it is too short.
@@ -220,6 +237,11 @@ impl Why {
         let stuck = course.as_ref().map(|it| {
             BTreeSet::from_iter(it.standstills().into_iter().map(|(track, _)| track.place.clone()))
         });
+        let subscribed = group
+            .members
+            .iter()
+            .flat_map(|it| it.topics.iter().chain(it.partitions.iter().map(|it| &it.topic)));
+        let subscribed: BTreeSet<_> = subscribed.collect();
         let partitions = consumed.into_iter().map(|consumed| {
             let told = told.iter().find(|told| told.place == consumed.place).cloned();
             let commit_ms = told.as_ref().and_then(|told| told.commit_timestamp_ms);
@@ -240,6 +262,8 @@ impl Why {
                 // The clocks of the two machines may differ in either direction.
                 committed_ago: commit_ms.map(|at| Duration::from_millis(now_ms.abs_diff(at))),
                 told: told.filter(|told| told.since_generation >= 0),
+                is_subscribed: subscribed.contains(&consumed.place.topic),
+                obstacle: None,
                 consumed,
                 commit_ms,
                 is_read_outside,
@@ -331,22 +355,7 @@ impl Why {
 }
 
 fn assumes_unread_records(finding: &Finding) -> bool {
-    [Cause::NobodyReads, Cause::NotFetching, Cause::NotCommitting].iter().any(|it| it.name() == finding.cause)
-}
-
-/// Explains a state.
-pub fn state_meaning(group: &DescribedGroup) -> &'static str {
-    match group.state.as_str() {
-        "Stable" if group.group_type == GroupType::Share => "its members share the partitions",
-        "Stable" => "all partitions are assigned",
-        "NotReady" => "topics of its topology are missing or have the wrong number of partitions",
-        "Empty" => "it has no active members; its offsets are retained",
-        "PreparingRebalance" => "it is waiting for all members to rejoin",
-        "CompletingRebalance" => "the group leader is computing the assignment",
-        "Assigning" => "the coordinator is computing the assignment",
-        "Reconciling" => "partitions are being revoked and reassigned",
-        _ => "see the events",
-    }
+    [Cause::NobodyReads, Cause::NotFetching, Cause::NotCommitting].contains(&finding.cause)
 }
 
 /// What is known of a partition.
@@ -364,6 +373,10 @@ pub struct WatchedPartition {
     wait: Option<Wait>,
     /// Whether its offset may be that of a program that reads without joining: no member has left since the commit.
     is_read_outside: bool,
+    /// Whether a member subscribes to its topic.
+    is_subscribed: bool,
+    /// Why it cannot advance, if a finding explains that.
+    obstacle: Option<String>,
     is_watched: bool,
     /// Whether its offset advanced while it was watched.
     has_moved: bool,
@@ -386,6 +399,16 @@ enum Turn {
 }
 
 impl WatchedPartition {
+    fn find_obstacle(&mut self, findings: &[Finding]) {
+        let is_gone = self.consumed.member.as_ref().is_some_and(|it| is_disconnected(findings, &it.id));
+        self.obstacle = match hindrance(findings, &self.consumed.place.topic).filter(|it| !it.is_hint) {
+            Some(finding) => Some(format!("the group cannot advance: see the finding {}", finding.cause)),
+            None => is_gone.then(|| {
+                "its member has disconnected, and keeps the partition until its session expires".to_owned()
+            }),
+        };
+    }
+
     fn is_done(&self) -> bool {
         self.consumed.is_caught_up() || self.wait.is_some_and(|wait| wait.count == 0)
     }
@@ -486,7 +509,8 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
         .zip(consumed.committed)
         .map(|(wait, offset)| format!("at offset {offset} {}", wait.text()));
     if let Some(standing) = standing.as_ref().filter(|_| partition.wait.is_some_and(|it| it.restarts > 0)) {
-        return (Progress::Stuck, format!("{standing}: the consumers keep restarting without committing"));
+        let why = partition.obstacle.as_deref().unwrap_or("the consumers keep restarting without committing");
+        return (Progress::Stuck, format!("{standing}: {why}"));
     }
     if partition.awaits_rare_commit() {
         let why = "the unread records are recent, and Kafka Streams and Kafka Connect commit infrequently";
@@ -495,6 +519,9 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
     if partition.turn == Turn::Awaited {
         let reader = consumed.member.as_ref().map_or("its consumer", |member| &member.client_id);
         return (Progress::Moving, format!("{reader} is processing the backlog of another partition first"));
+    }
+    if let Some(obstacle) = &partition.obstacle {
+        return (Progress::Stuck, obstacle.clone());
     }
     // What is overdue needs no watch. An old commit alone says nothing: the topic may have been quiet until now.
     let is_overdue = partition.committed_ago.is_some_and(|ago| ago > partition.patience)
@@ -511,6 +538,7 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
                 "the group has no members: start one, unless an application such as Flink reads without joining and commits infrequently"
             }
             "Empty" => "the group has no members: start one",
+            "Stable" if partition.is_subscribed => UNASSIGNED,
             "Stable" => "no member reads this topic",
             "NotReady" => "the group waits for the topics of its topology",
             _ => "the group is rebalancing: the partition is currently unassigned",
@@ -534,7 +562,7 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
     let why = if partition.turn == Turn::Overdue {
         "the consumer is reading other partitions, and has paused or is starving this one"
     } else if consumed.committed.is_some() {
-        "the consumer is blocked, is busy with a record, or does not commit"
+        "the consumer is blocked, is busy with a record, does not commit, or has stopped"
     } else {
         "the consumer is blocked or does not commit, or it started at the end of the log"
     };
@@ -575,6 +603,8 @@ mod tests {
             advanced_ago: None,
             wait: None,
             is_read_outside: false,
+            is_subscribed: false,
+            obstacle: None,
             is_watched: true,
             has_moved: false,
             patience: Duration::from_secs(12),
@@ -610,6 +640,16 @@ mod tests {
             let judged = judged(state, &partition);
             assert!(judged.starts_with(expected), "{state}: {judged}");
         }
+    }
+
+    #[test]
+    fn an_added_partition_of_a_topic_that_is_read_is_unassigned() {
+        let (mut group, mut member) = (DescribedGroup::default(), GroupMember::default());
+        member.topics = vec!["t".into()];
+        (group.state, group.members) = ("Stable".to_owned(), vec![member]);
+        let why = Why::new(group, None, vec![partition(Some(0), Some(9), false).consumed], None, 0);
+        assert_eq!(why.verdict(&why.partitions[0]).1, UNASSIGNED);
+        assert_eq!(why.state_meaning(), "some partitions have no member");
     }
 
     #[test]

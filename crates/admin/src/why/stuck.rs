@@ -16,8 +16,6 @@ use crate::history::{History, Kind, Measure, Query, Subject};
 use crate::lag::{self, ConsumedPartition, ListedGroup};
 use crate::lookups::{Lookups, PATIENCE};
 
-/// The cause of the finding that says where a group is stuck.
-pub const STANDS_STILL: &str = "stands-still";
 /// The most groups whose offsets are looked up only for a survey.
 const LOOKED_UP_MAX: usize = 1000;
 /// The most batches of groups whose history is fetched. One takes some megabytes.
@@ -128,7 +126,7 @@ async fn survey(
     let asked: Vec<_> =
         batches.iter().take(BATCHES_MAX).map(|batch| Course::histories(admin, batch)).collect();
     for (histories, batch) in join_all(asked).await.into_iter().zip(&batches) {
-        let Some([of_groups, of_topics]) = histories else { continue };
+        let Ok(Some([of_groups, of_topics])) = histories else { continue };
         for (group, partitions) in batch {
             // Its coordinator always returns a series for a group that is asked for by name.
             if of_groups.series.contains_key(&Subject::Group(group.id.clone())) {

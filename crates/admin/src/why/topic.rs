@@ -1,5 +1,5 @@
 //! Why nothing arrives in a topic. This file asks the cluster; the `rules` are pure. Only the topic's metadata is needed: any other question
-//! may remain unanswered, and then leads to fewer findings.
+//! may remain unanswered, and is then reported as an omission.
 
 mod rules;
 mod saturation;
@@ -9,7 +9,7 @@ mod traffic;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
-use ottla_client_sdk::internals::{CollectMap as _, avoiding, pinned_to_connected};
+use ottla_client_sdk::internals::{CollectMap as _, avoiding, pinned_to_connected, transaction_outage};
 use ottla_client_sdk::{
     Admin, BrokerCondition, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation,
     OpenTransaction, Operation, Partition, Position, Resource, Topic, TopicPartition, TopicWriter,
@@ -19,14 +19,14 @@ use ottla_protocol::settings::typed::distance;
 use self::size_limit::SizeLimit;
 use self::traffic::Traffic;
 use super::aborted::{self, Aborted};
-use super::{Finding, ago};
+use super::{Finding, ago, lost_quorum, needed};
 use crate::disks::DiskActivity;
 use crate::health::{self, BlockedWrites, Survey, Trouble};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
 use crate::names::is_near;
 use crate::refusals::{Related, Subject};
 use crate::times::now_ms;
-use crate::{brokers, copies};
+use crate::{brokers, copies, omissions};
 
 /// A topic without a record for this long is silent.
 const SILENT_MS: i64 = 60_000;
@@ -51,11 +51,13 @@ impl TopicWhy {
     /// The lack of the right to describe the topic; errors that keep brokers from answering.
     pub fn ask<'a>(client: &'a Client, name: &'a str) -> BoxFuture<'a, Result<TopicWhy, Error>> {
         Box::pin(async move {
-            let mut survey = survey(&pinned_to_connected(&client.admin()), name).await;
+            let surveyed = survey(&pinned_to_connected(&client.admin()), name).await;
+            let is_permitted = surveyed.is_some();
+            let mut survey = surveyed.unwrap_or_default();
             // Without a controller, the metadata keeps listing them, and each question would wait for them again.
             let down = survey.unresponsive_addresses();
             let client = &if down.is_empty() { client.clone() } else { avoiding(client, down) };
-            let unchecked = std::mem::take(&mut survey.incomplete);
+            std::mem::take(&mut survey.incomplete).into_iter().for_each(omissions::report);
             let mut evidence = Evidence::gather(client, name, Some(survey)).await?;
             if evidence.missing.is_none() {
                 let admin = client.admin();
@@ -68,28 +70,32 @@ impl TopicWhy {
                 lacks_writers: evidence.is_silent(),
                 ..Subject::default()
             };
-            let mut errors = subject.errors(&client.admin()).await;
+            // The records of a topic that is being written show that its brokers work.
+            if evidence.is_silent() && !is_permitted {
+                omissions::report("some checks require the Describe permission on the cluster");
+            }
+            let errors = subject.errors(&client.admin(), evidence.is_silent() && is_permitted).await;
             let findings = evidence.findings(&errors);
-            errors.gaps.extend(unchecked);
             let summary = evidence.missing.clone().map_or_else(|| Ok(evidence.summary()), Err);
             Ok(TopicWhy { findings, errors, writers: evidence.writers, summary })
         })
     }
 }
 
-/// Empty without the permission: asking anyway would add to the errors that brokers remember.
-async fn survey(admin: &Admin, topic: &str) -> Survey {
-    let mut empty = Survey::default();
-    match (admin.describe_cluster().await, briefly(PATIENCE, admin.cluster_authorized_operations()).await) {
-        (Ok(cluster), Some(allowed)) if allowed.contains(&Operation::Describe) => {
-            let mut survey = Survey::of(admin, cluster, Some(topic)).await;
-            survey.check_quorum(admin).await;
-            return survey;
-        }
-        (Ok(_), Some(_)) => empty.note_not_authorized(),
-        _ => empty.incomplete.push("the links and disks of the brokers could not be checked".to_owned()),
+/// `None` without the permission: asking anyway would add to the errors that brokers remember.
+async fn survey(admin: &Admin, topic: &str) -> Option<Survey> {
+    let what = "the links and disks of the brokers";
+    let cluster = admin.describe_cluster().await;
+    let allowed = needed(what, PATIENCE, admin.cluster_authorized_operations()).await;
+    if allowed.is_some_and(|allowed| !allowed.contains(&Operation::Describe)) {
+        return None;
     }
-    empty
+    let Some(cluster) = needed(what, PATIENCE, std::future::ready(cluster)).await else {
+        return Some(Survey::default());
+    };
+    let mut survey = Survey::of(admin, cluster, Some(topic)).await;
+    survey.check_quorum(admin).await;
+    Some(survey)
 }
 
 /// Who has lately written to the topics, once for all brokers, the most recent first.
@@ -97,7 +103,7 @@ pub(super) async fn writers(admin: &Admin, topics: &[&str]) -> Option<Vec<TopicW
     if topics.is_empty() {
         return Some(Vec::new());
     }
-    let mut writers = admin.list_writers(topics).await.ok()?.entries;
+    let mut writers = needed("the producers", 3 * PATIENCE, admin.list_writers(topics)).await?.entries;
     let mut seen = BTreeSet::new();
     writers.retain(|it| {
         seen.insert((
@@ -122,6 +128,8 @@ pub(super) struct Evidence {
     written_ms: Option<i64>,
     closure: Option<copies::Closure>,
     no_controller: Option<Finding>,
+    /// Only for a topic that is written in transactions.
+    transaction_outage: Option<Finding>,
     /// Partitions that take no records, each with a line of evidence.
     troubled: Vec<(Trouble, String)>,
     /// A line of evidence for each slow broker with replicas, and whether writes still wait for it.
@@ -171,7 +179,7 @@ impl Evidence {
             let admin = client.admin();
             let mut evidence = Evidence { name: name.to_owned(), now_ms: now_ms(), ..Evidence::default() };
             let survey = survey.unwrap_or_default();
-            evidence.no_controller = Finding::no_controller(&survey);
+            evidence.no_controller = lost_quorum(&survey);
             let informed = survey.best_informed.clone().unwrap_or_else(|| admin.clone());
             match informed.describe_topic(name).await {
                 Ok(topic) => evidence.gather_topic(client, &informed, topic, survey).await,
@@ -185,7 +193,13 @@ impl Evidence {
                 }
                 Err(error) => return Err(error),
             }
-            evidence.near = near(&admin, name).await;
+            let all = needed("the topics", PATIENCE, admin.list_topics()).await.unwrap_or_default();
+            if evidence.is_held_back()
+                || evidence.writers.iter().flatten().any(|it| it.transactional_id.is_some())
+            {
+                evidence.transaction_outage = transaction_outage(&admin, &all).await;
+            }
+            evidence.near = near(&admin, name, all).await;
             Ok(evidence)
         })
     }
@@ -213,6 +227,12 @@ impl Evidence {
         self.written_ms = written_ms(&self.name, &newest, writers.as_deref().unwrap_or_default());
         (self.logs, self.writers, self.closure) = (logs, writers, closed.get(&self.name).copied());
         self.partitions_count = topics[0].partitions.len();
+        if self.logs.len() < topics[0].partitions.iter().filter(|it| it.leader.is_some()).count() {
+            omissions::report(format!(
+                "some partitions of topic {} could not be checked: a leader did not respond",
+                self.name
+            ));
+        }
         for one in troubled {
             let (index, in_sync) = (one.partition.index, &one.partition.in_sync_replicas);
             let needed = one
@@ -258,6 +278,12 @@ impl Evidence {
         // Asking without the right would add to the errors that brokers remember.
         let allowed = briefly(PATIENCE, admin.topic_authorized_operations(&self.name)).await;
         if allowed.is_some_and(|allowed| !allowed.contains(&Operation::Read)) {
+            if self.is_held_back() && self.is_silent() {
+                omissions::report(format!(
+                    "the open transactions of topic {} could not be checked: that requires the Read permission",
+                    self.name
+                ));
+            }
             return;
         }
         let places = |is_wanted: fn(&Log) -> bool| -> Vec<TopicPartition> {
@@ -266,15 +292,21 @@ impl Evidence {
         let (held, filled) = (places(|log| log.stable < log.end), places(|log| log.start < log.stable));
         if !held.is_empty() {
             let (open, described) = tokio::join!(
-                briefly(PATIENCE, admin.open_transactions(&held)),
-                briefly(PATIENCE, admin.list_transactions(&["Ongoing", "PrepareCommit", "PrepareAbort"])),
+                needed("the open transactions", PATIENCE, admin.open_transactions(&held)),
+                needed(
+                    "the open transactions",
+                    PATIENCE,
+                    admin.list_transactions(&["Ongoing", "PrepareCommit", "PrepareAbort"])
+                ),
             );
             (self.open, self.transactions) = (open.unwrap_or_default(), described.unwrap_or_default());
         }
         if filled.is_empty() {
             return;
         }
-        let producers = briefly(PATIENCE, admin.describe_producers(&filled)).await.unwrap_or_default();
+        let producers = needed("the aborted records", PATIENCE, admin.describe_producers(&filled))
+            .await
+            .unwrap_or_default();
         if producers.values().flatten().any(|producer| producer.coordinator_epoch.is_some()) {
             let logs: Vec<_> =
                 self.logs.iter().map(|(place, log)| (place.clone(), log.start, log.stable)).collect();
@@ -288,6 +320,10 @@ impl Evidence {
             Some(ms) => self.now_ms.saturating_sub(ms) >= SILENT_MS,
             None => self.is_known() && self.logs.values().all(|log| log.start == log.end),
         }
+    }
+
+    fn is_held_back(&self) -> bool {
+        self.logs.values().any(|log| log.stable < log.end)
     }
 
     fn is_known(&self) -> bool {
@@ -350,8 +386,7 @@ async fn logs(admin: &Admin, topics: &[Topic]) -> BTreeMap<TopicPartition, Log> 
     logs.collect_map()
 }
 
-async fn near(admin: &Admin, name: &str) -> Vec<Near> {
-    let mut topics = briefly(PATIENCE, admin.list_topics()).await.unwrap_or_default();
+async fn near(admin: &Admin, name: &str, mut topics: Vec<Topic>) -> Vec<Near> {
     topics.retain(|topic| !topic.is_internal && is_near(name, &topic.name));
     topics.sort_by_cached_key(|topic| distance(name, &topic.name));
     topics.truncate(NEAR_TOPICS_MAX);

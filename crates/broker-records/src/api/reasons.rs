@@ -25,6 +25,8 @@ use crate::limits::{ERROR_PATIENCE_MS, MISSING_TOPIC_PATIENCE_MS, RESPONSE_ERROR
 /// What is remembered of a request that is served worse for lack of room, and gets no error code.
 pub(super) const LIMIT_REACHED: &str = "LIMIT_REACHED";
 pub(super) const NO_ROOM_FOR_DELIVERIES: &str = "the share group's records have to wait, for lack of memory for deliveries: raise queued.max.request.bytes";
+/// A coordinator no longer knows an id that has expired, so it cannot tell the two causes apart.
+pub(super) const UNKNOWN_TRANSACTIONAL_ID: &str = "the transactional id has expired because it was idle for too long (transactional.id.expiration.ms), or belongs to another producer id: restart the producer";
 
 /// How long an error has to keep coming before it counts; `None` if it is not remembered from responses.
 pub(super) fn patience_ms(api: ApiKey, code: ErrorCode, subject: &Subject<'_>) -> Option<i64> {
@@ -193,6 +195,7 @@ fn explain(call: &Call, code: ErrorCode, subject: &Subject<'_>) -> Option<String
             "transaction.timeout.ms must be between 1 and transaction.max.timeout.ms ({})",
             state.config.transactions.machine.timeout_ms_max
         ),
+        ErrorCode::InvalidProducerIdMapping => UNKNOWN_TRANSACTIONAL_ID.into(),
         ErrorCode::OffsetMetadataTooLarge => format!(
             "the offset's metadata exceeds offset.metadata.max.bytes ({})",
             groups.offset_metadata_bytes_max

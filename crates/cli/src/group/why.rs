@@ -3,16 +3,17 @@
 
 use anyhow::Result;
 use ottla_admin::lookups::Lookups;
+use ottla_admin::omissions;
 use ottla_admin::times::time_text;
 use ottla_admin::why::group::{self, Surroundings};
-use ottla_admin::why::progress::{COMMITS_APART_MAX, Outlook, Progress, Why, state_meaning};
-use ottla_admin::why::stuck::{STANDS_STILL, Status, StatusFields};
-use ottla_client_sdk::{Admin, DescribedGroup, GroupEvent, GroupExplanation, GroupType};
+use ottla_admin::why::progress::{COMMITS_APART_MAX, Outlook, Progress, Why};
+use ottla_admin::why::stuck::{Status, StatusFields};
+use ottla_client_sdk::{Admin, Cause, ErrorCode, GroupEvent, GroupType};
 use ottla_protocol::phrases::{MEMBER, REPLACED};
 use ottla_protocol::text::counted;
 use serde::Serialize;
 
-use crate::failure::{self, UNREACHABLE, Unavailable};
+use crate::failure::{self, NotFound, UNREACHABLE, Unavailable};
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 use crate::{errors, findings};
@@ -90,29 +91,35 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     findings::show("finding", Some(id), &found[shown..], &mut session.out)?;
     let around = Surroundings::of(&session.client, id, &found, why.as_ref().ok()).await;
     findings::show("topic-finding", Some(id), &around.topic_findings, &mut session.out)?;
-    for text in why.iter().flat_map(Why::unchecked) {
-        if session.out.is_json() {
+    let first = found.iter().chain(&around.topic_findings).min_by_key(|finding| finding.is_hint);
+    if first.is_none() {
+        why.iter().filter_map(Why::doubt).for_each(omissions::report);
+    }
+    if session.out.is_json() {
+        for text in omissions::of_process().texts() {
             session.out.json(&IncompleteRow { kind: "incomplete", group: id, text })?;
         }
-        session.out.paragraph("", &format!("incomplete: {text}"))?;
-        session.out.line("")?;
     }
-    let first = found.iter().chain(&around.topic_findings).min_by_key(|finding| finding.is_hint);
     if let (None, Ok(why)) = (first, &why) {
         session.out.paragraph("", &summary(why, &around))?;
         session.out.line("")?;
     }
     errors::show_related(&around.errors, &mut session.out)?;
-    let is_quorum_lost = found.iter().any(|it| it.cause == "no-controller" && !it.is_hint);
+    let is_quorum_lost = found.iter().any(|it| it.cause == Cause::NoController && !it.is_hint);
     if is_quorum_lost && why.as_ref().is_err_and(|error| failure::of_cluster(error) == UNREACHABLE) {
         let text = format!(
             "cannot describe group {id}: a broker that it needs is unavailable, and the quorum is lost"
         );
         return Err(Unavailable(text).into());
     }
+    // The usual advice for a missing group is to check its id, but these findings show that clients use it.
+    let is_explained = found.iter().any(|it| it.cause != Cause::NoController);
+    if is_explained && why.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::GroupIdNotFound)) {
+        return Err(NotFound(format!("group {id} does not exist; the findings explain why")).into());
+    }
     let why = why?;
     let status = why.status();
-    headline(&why.group, why.explanation.as_ref(), session)?;
+    headline(&why, session)?;
     if let Some(Outlook { known_since_ms, catch_up_ms, sentences }) = why.outlook() {
         if session.out.is_json() {
             session.out.json(&OutlookRow {
@@ -132,7 +139,9 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
     show(&why, session)?;
     // The tables may have pushed the finding off the screen.
     session.out.line("")?;
-    if let Some(Status::Stuck(reason)) = status.filter(|_| first.is_some_and(|it| it.cause != STANDS_STILL)) {
+    if let Some(Status::Stuck(reason)) =
+        status.filter(|_| first.is_some_and(|it| it.cause != Cause::StandsStill))
+    {
         session.out.paragraph("", &format!("The group is stuck {reason}."))?;
     }
     Ok(session.out.paragraph("", &first.map_or_else(|| summary(&why, &around), findings::headline))?)
@@ -152,10 +161,8 @@ fn summary(why: &Why, around: &Surroundings) -> String {
             )
         }
         None if !around.errors.entries.is_empty() => "No findings, but check the recent errors.".to_owned(),
-        None if !why.unchecked().is_empty() => "No findings, but the check is incomplete.".to_owned(),
-        None => {
-            why.doubt().map_or("No problems found.".to_owned(), |doubt| format!("No findings yet: {doubt}."))
-        }
+        None if omissions::exist() => "No findings, but the check is incomplete.".to_owned(),
+        None => "No problems found.".to_owned(),
     }
 }
 
@@ -192,11 +199,8 @@ async fn watch(why: &mut Why, admin: &Admin) -> Result<()> {
     Ok(())
 }
 
-fn headline(
-    group: &DescribedGroup,
-    explanation: Option<&GroupExplanation>,
-    session: &mut Session,
-) -> Result<()> {
+fn headline(why: &Why, session: &mut Session) -> Result<()> {
+    let (group, explanation) = (&why.group, why.explanation.as_ref());
     let unit = if group.group_type == GroupType::Classic { "generation" } else { "epoch" };
     let generation = explanation.map_or(String::new(), |told| format!(" in {unit} {}", told.generation));
     let members = group.members.len();
@@ -206,7 +210,7 @@ fn headline(
             "group {} is {}{generation}, members {members}: {}",
             group.id,
             group.state,
-            state_meaning(group)
+            why.state_meaning()
         ),
     )?;
     if explanation.is_none() {

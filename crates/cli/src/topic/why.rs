@@ -36,7 +36,7 @@ pub async fn run(name: &str, session: &mut Session) -> Result<()> {
     out.paragraph("", &format!("topic {name}: {}", why.summary?))?;
     match &why.writers {
         Some(all) => writers(all, out),
-        None => Ok(out.line("this cluster does not report a topic's producers")?),
+        None => Ok(out.line("the cluster has not reported the topic's producers")?),
     }
 }
 

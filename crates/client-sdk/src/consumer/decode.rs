@@ -115,8 +115,9 @@ impl FetchedBatches {
         }
     }
 
-    /// The last offset of the first complete batch with visible records, if there is one. No record is decoded.
-    pub fn first_visible_batch(mut self) -> Result<Option<i64>, BatchError> {
+    /// The last record's offset in the first complete batch that has visible records from `position` on. Only batches from which
+    /// compaction has removed records are decoded, since they keep their range of offsets.
+    pub fn first_visible_batch(mut self, position: i64) -> Result<Option<i64>, BatchError> {
         loop {
             let rest = self.bytes.slice(self.at..);
             let header = match BatchHeader::parse(&rest) {
@@ -124,12 +125,19 @@ impl FetchedBatches {
                 Ok(_) | Err(BatchError::Truncated { .. }) => return Ok(None),
                 Err(error) => return Err(error),
             };
-            if header.records_count > 0
-                && self.is_shown(&header, &rest.slice(HEADER_BYTES..header.size_bytes()))?
-            {
+            let payload = rest.slice(HEADER_BYTES..header.size_bytes());
+            self.at += header.size_bytes();
+            if header.records_count == 0 || !self.is_shown(&header, &payload)? {
+                continue;
+            }
+            if i64::from(header.records_count) == header.next_offset().0 - header.base_offset.0 {
                 return Ok(Some(header.last_offset().0));
             }
-            self.at += header.size_bytes();
+            let mut records = VecDeque::new();
+            decode(&self.topic, self.partition, header, payload, position, &mut records)?;
+            if let Some(last) = records.back() {
+                return Ok(Some(last.offset()));
+            }
         }
     }
 
@@ -259,6 +267,22 @@ mod tests {
         let damaged = batches.next_batch(11, &mut VecDeque::new()).unwrap_err();
         assert!(matches!(damaged, Error::Corrupt { offset: 10, .. }), "{damaged}");
         assert!(damaged.to_string().contains("begins at offset 13"), "{damaged}");
+    }
+
+    #[test]
+    fn records_that_compaction_has_removed_from_the_end_of_a_batch_are_not_visible() {
+        const LAST_OFFSET_DELTA_AT: usize = 23;
+        let mut builder = Builder::new(Compression::None);
+        builder.append(1, None, Some(b"kept"), &[]).unwrap();
+        let mut bytes = builder.finish().unwrap();
+        bytes[LAST_OFFSET_DELTA_AT..][..4].copy_from_slice(&9_i32.to_be_bytes());
+        let visible_from = |position| {
+            let (place, rules) = ((Str::from_static("t"), 0), (Isolation::Committed, false));
+            FetchedBatches::new(place, 1, bytes.clone().into(), None, rules)
+                .first_visible_batch(position)
+                .unwrap()
+        };
+        assert_eq!([0, 1].map(visible_from), [Some(0), None]);
     }
 
     #[test]

@@ -20,7 +20,7 @@ const SINGLE_READS_MAX: usize = 64;
 /// What a `read_committed` consumer finds from an offset on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Peeked {
-    /// A batch with records, which ends at this offset.
+    /// A batch with records, of which the last has this offset.
     Records(i64),
     /// No record before this offset.
     NothingBefore(i64),
@@ -59,10 +59,11 @@ impl SingleFetcher {
             let version = connection.version::<FetchRequest>(first.versions())?;
             let request = fetch_request(&reads, FETCH_BYTES_MAX);
             let response = connection.call_within(&request, version, self.client.request_max()).await?;
-            let (mut found, doubtful) = judge(response, is_compacted);
+            let offsets = reads.iter().map(|read| (&read.place, read.offset)).collect();
+            let (mut found, doubtful) = judge(response, &offsets, is_compacted);
             for read in reads.iter().filter(|read| doubtful.contains(&read.place)) {
                 if let Some(peeked) =
-                    self.attempt(leader, read).await.ok().and_then(|it| first_of(it.batches))
+                    self.attempt(leader, read).await.ok().and_then(|it| first_of(it.batches, read.offset))
                 {
                     found.insert(read.place.clone(), peeked);
                 }
@@ -75,6 +76,7 @@ impl SingleFetcher {
 /// What the response shows, and the partitions that may have a gap.
 fn judge(
     response: FetchResponse,
+    offsets: &BTreeMap<&TopicPartition, i64>,
     is_compacted: &dyn Fn(&str) -> bool,
 ) -> (BTreeMap<TopicPartition, Peeked>, Vec<TopicPartition>) {
     let (mut found, mut doubtful, mut has_batch) = (BTreeMap::new(), Vec::new(), false);
@@ -87,7 +89,8 @@ fn judge(
             let fetched = FetchedBatches::new(key, 0, bytes, data.aborted_transactions, rules);
             if fetched.end().is_some() || fetched.begins_with_damage() {
                 has_batch = true;
-                found.extend(first_of(fetched).map(|peeked| (place, peeked)));
+                let peeked = offsets.get(&place).and_then(|offset| first_of(fetched, *offset));
+                found.extend(peeked.map(|peeked| (place, peeked)));
             } else if response.throttle_time_ms > 0 {
                 // A quota has withheld the records.
             } else if has_batch && !has_open_transaction && !is_compacted(&place.topic) {
@@ -103,9 +106,9 @@ fn judge(
     (found, doubtful)
 }
 
-fn first_of(batches: FetchedBatches) -> Option<Peeked> {
+fn first_of(batches: FetchedBatches, offset: i64) -> Option<Peeked> {
     let (next, _) = batches.end()?;
-    Some(batches.first_visible_batch().ok()?.map_or(Peeked::NothingBefore(next), Peeked::Records))
+    Some(batches.first_visible_batch(offset).ok()?.map_or(Peeked::NothingBefore(next), Peeked::Records))
 }
 
 #[cfg(test)]
@@ -120,7 +123,9 @@ mod tests {
         let topic =
             FetchableTopicResponse { partitions: (0..100).map(empty).collect(), ..Default::default() };
         let (found, doubtful) =
-            judge(FetchResponse { responses: vec![topic], ..Default::default() }, &|_| true);
+            judge(FetchResponse { responses: vec![topic], ..Default::default() }, &BTreeMap::new(), &|_| {
+                true
+            });
         assert_eq!(doubtful.len(), SINGLE_READS_MAX);
         assert_eq!(Vec::from_iter(found.into_values()), [Peeked::Postponed; 100 - SINGLE_READS_MAX]);
     }

@@ -27,9 +27,9 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let name = visit.query.required("name")?;
     let admin = visit.admin();
     let mut lookups = Lookups::partial(&admin, PATIENCE);
-    let (mut findings, described) =
+    let (mut findings, mut described) =
         tokio::join!(group::findings(&admin, name), Why::ask(&visit.client, &mut lookups, name));
-    if let (Ok(findings), Ok(described)) = (&mut findings, &described) {
+    if let (Ok(findings), Ok(described)) = (&mut findings, &mut described) {
         described.revise(findings);
     }
     let (around, details) = tokio::join!(
@@ -39,7 +39,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
             findings.as_deref().unwrap_or_default(),
             described.as_ref().ok()
         ),
-        details(&visit, name, described.as_ref()),
+        details(&visit, name, described.as_ref(), findings.as_ref().is_ok_and(|all| !all.is_empty())),
     );
     let body = html! {
         div.stack #findings data-live {
@@ -69,9 +69,15 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     Ok(page.actions(actions).refresh(REFRESH_SECONDS))
 }
 
-async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>) -> Markup {
+async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>, has_findings: bool) -> Markup {
     let why = match described {
         Ok(why) => why,
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) && has_findings => {
+            return page::card(
+                "",
+                page::empty("This group does not exist", "The findings above explain why."),
+            );
+        }
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
             let hint = "No consumer has joined it or committed an offset. Check group.id, and which cluster the consumer connects to.";
             let meant =

@@ -1,11 +1,11 @@
 //! Whether a group gets further, and what has happened to it, as `ottla group why` shows them.
 
 use maud::{Markup, html};
-use ottla_admin::refusals;
 use ottla_admin::why::Finding;
 use ottla_admin::why::group::Surroundings;
 use ottla_admin::why::progress::{Progress, WatchedPartition, Why};
 use ottla_admin::why::stuck::Status;
+use ottla_admin::{omissions, refusals};
 use ottla_client_sdk::GroupEvent;
 use ottla_client_sdk::internals::counted;
 
@@ -22,9 +22,6 @@ pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> 
     let sentences = why.outlook().map(|outlook| outlook.sentences).unwrap_or_default();
     html! {
         (verdict(why, findings, around))
-        @for text in why.unchecked() {
-            (page::notice(Tone::Neutral, html! { strong { "Incomplete" } ": " (with_code(text)) }))
-        }
         @if !sentences.is_empty() { p.muted { (sentences.join(" ")) } }
     }
 }
@@ -57,7 +54,7 @@ fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
         )
     } else if let Some(reason) = with(Progress::Unknown).next().map(String::as_str).or(why.doubt()) {
         (Tone::Neutral, "Progress is unknown".to_owned(), reason)
-    } else if all_findings().next().is_some() || !why.unchecked().is_empty() {
+    } else if all_findings().next().is_some() || omissions::exist() {
         return html! {};
     } else {
         (Tone::Ok, "No findings".to_owned(), "no problems were detected for this group")

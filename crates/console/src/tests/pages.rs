@@ -33,15 +33,9 @@ async fn forms(visit: Visit) -> Result<Page, Failure> {
 }
 
 async fn finding(visit: Visit) -> maud::Markup {
-    let finding = ottla_admin::why::Finding {
-        cause: "stands-still",
-        text: String::new(),
-        evidence: Vec::new(),
-        remedy: "Run:\n`this`".to_owned(),
-        topic: None,
-        record: Some((ottla_client_sdk::TopicPartition::new("t", 2), 5)),
-        is_hint: false,
-    };
+    use ottla_admin::why::{Cause, Finding};
+    let mut finding = Finding::new(Cause::StandsStill, String::new(), Vec::new(), "Run:\n`this`".to_owned());
+    finding.record = Some((ottla_client_sdk::TopicPartition::new("t", 2), 5));
     crate::why::findings(&visit, Some("a&b"), &[finding])
 }
 

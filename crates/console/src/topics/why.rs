@@ -1,9 +1,9 @@
 //! Why nothing arrives in a topic: findings, who is refused, and who writes. The topic need not exist.
 
 use maud::{Markup, html};
-use ottla_admin::refusals;
 use ottla_admin::times::ago;
 use ottla_admin::why::topic::TopicWhy;
+use ottla_admin::{omissions, refusals};
 use ottla_client_sdk::TopicWriter;
 
 use super::{Tab, frame};
@@ -21,7 +21,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     let has_errors = errors.entries.iter().any(|(_, one)| refusals::is_recent(one));
     let body = html! {
         div.stack #why data-live {
-            @if findings.is_empty() && !has_errors {
+            @if findings.is_empty() && !has_errors && !omissions::exist() {
                 (page::notice(Tone::Ok, html! { strong { "No findings" } ": no problems with producing to this topic were detected." }))
             }
             (why::findings(&visit, None, &findings))
@@ -41,7 +41,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
 
 fn writers_table(visit: &Visit, writers: Option<Vec<TopicWriter>>) -> Markup {
     let Some(mut writers) = writers else {
-        return page::empty("Unknown", "This cluster does not report a topic's producers.");
+        return page::empty("Unknown", "The cluster has not reported the topic's producers.");
     };
     if writers.is_empty() {
         return page::empty("No producers", "The brokers have not recorded any producer for this topic.");

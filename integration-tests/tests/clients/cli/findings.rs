@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use ottla_integration_tests::cli::{ClusterAddress, TIMEOUT, rows, run, said, said_with, text};
+use ottla_integration_tests::cli::{
+    ClusterAddress, TIMEOUT, lines_of, rows, run, said, said_with, spawn, text,
+};
 use ottla_integration_tests::{Broker, Cluster, wait_until};
+use ottla_test_support::InTime as _;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
@@ -76,9 +79,9 @@ fn expect(cluster: &impl ClusterAddress, group: &str, members: &[&BaseConsumer],
     assert!(found[0].to_string().contains(words), "{found:#?}");
 }
 
-fn transaction(broker: &Broker, id: &str) -> BaseProducer {
+fn transaction(cluster: &impl ClusterAddress, id: &str) -> BaseProducer {
     let producer: BaseProducer =
-        config_at(&broker.bootstrap(), &[("transactional.id", id)]).create().expect("a producer");
+        config_at(&cluster.addresses(), &[("transactional.id", id)]).create().expect("a producer");
     producer.init_transactions(TIMEOUT).expect("an id");
     producer.begin_transaction().expect("a transaction");
     producer
@@ -105,6 +108,9 @@ fn each_cause_is_named_and_a_healthy_group_has_none() {
         open_transaction,
         offsets_in_a_transaction,
         offset_out_of_range,
+        closed_static_member,
+        killed_member,
+        forbidden_visit,
         not_fetching,
         not_committing,
         endless_rebalances,
@@ -239,6 +245,44 @@ fn offset_out_of_range(broker: &Broker) {
     assert_eq!(partition["progress"], "stuck");
 }
 
+fn closed_static_member(broker: &Broker) {
+    for protocol in ["classic", "consumer"] {
+        let name = format!("static-{protocol}");
+        fill(broker, &name);
+        read(&member(broker, &name, &name, &[("group.instance.id", "one"), ("group.protocol", protocol)]), 3);
+        said_with(broker, &["produce", &name], b"4\n");
+        expect(broker, &name, &[], "member-disconnected", "`group.instance.id=one`");
+    }
+}
+
+/// The member has the client id of the command that examines it.
+fn killed_member(broker: &Broker) {
+    fill(broker, "killed");
+    let mut member = spawn(broker, &["consume", "killed", "--group", "killed", "--follow"]);
+    wait_until(TIMEOUT, "an assignment", || {
+        let described = text(&run(broker, &["group", "describe", "killed"]).stdout);
+        (described.contains("Stable") && described.contains("ottla-cli")).then_some(())
+    });
+    let lines = lines_of(member.stdout.take());
+    lines.recv_timeout(TIMEOUT).in_time("a record");
+    member.kill().expect("it runs");
+    member.wait().expect("it ends");
+    said_with(broker, &["produce", "killed"], b"4\n");
+    expect(broker, "killed", &[], "member-disconnected", "was killed");
+    let partition = rows(broker, &["group", "why", "killed"]).pop().expect("the partition comes last");
+    assert!(!partition["reason"].to_string().contains("busy"), "{partition}");
+}
+
+fn forbidden_visit(broker: &Broker) {
+    fill(broker, "visited");
+    said(broker, &["group", "reset", "visited", "--topic", "visited", "--to", "end"]);
+    said(broker, &["acl", "add", "alice", "--allow", "describe", "--group", "visited"]);
+    assert_eq!(run(broker, &["group", "why", "visited"]).status.code(), Some(5));
+    said(broker, &["acl", "add", "ANONYMOUS", "--allow", "describe", "--group", "visited"]);
+    let shown = said(broker, &["group", "why", "visited"]);
+    assert!(!shown.contains("GROUP_AUTHORIZATION_FAILED"), "{shown}");
+}
+
 fn not_fetching(broker: &Broker) {
     fill(broker, "paused");
     let member = member(broker, "paused", "paused", &[("fetch.wait.max.ms", "50")]);
@@ -299,4 +343,37 @@ fn a_partition_without_a_leader_is_named() {
     });
     cluster.brokers[2].stop();
     expect(&cluster, "g", &[&member], "no-leader", "Topic t has no leader for 1 of its 3 partitions");
+    for line in [&["group", "describe", "g"][..], &["group", "list"]] {
+        let output = run(&cluster, line);
+        assert!(
+            output.status.code() == Some(1) && text(&output.stderr).contains("has no leader"),
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
+fn a_transaction_that_cannot_end_without_the_second_broker_is_not_to_be_aborted() {
+    let mut cluster = Cluster::prepare_with_defaults(&[
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+    ]);
+    cluster.brokers.truncate(2);
+    let mut cluster = cluster.begin();
+    fill(&cluster, "t");
+    said(&cluster, &["group", "reset", "g", "--topic", "t", "--to", "end"]);
+    let producer = transaction(&cluster, "open");
+    producer.send(BaseRecord::<(), str>::to("t").payload("x")).expect("room");
+    producer.flush(TIMEOUT).expect("written");
+    cluster.brokers[1].stop();
+    let address = cluster.brokers[0].address();
+    for line in [["group", "why", "g"], ["topic", "why", "t"]] {
+        let output = wait_until(TIMEOUT, "the finding", || {
+            Some(run(&address, &line)).filter(|it| text(&it.stdout).starts_with("problem (too-few-replicas)"))
+        });
+        let shown = text(&output.stdout);
+        assert!(shown.contains("__transaction_state") && !shown.contains("abort"), "{shown}");
+        assert_eq!(output.status.code(), Some(1), "a broker did not respond");
+    }
 }

@@ -77,6 +77,26 @@ fn a_group_that_never_came_to_exist_shows_its_errors() {
             .find(|row| row["error"] == "INVALID_SESSION_TIMEOUT")
     });
     assert_eq!((&error["tie"], &error["api"]), (&json!("group"), &json!("JoinGroup")));
+    let output = run(&broker, &["group", "why", "g"]);
+    assert!(text(&output.stdout).starts_with("problem (member-refused): "), "{output:?}");
+    assert!(output.status.code() == Some(3) && !text(&output.stderr).contains("hint"), "{output:?}");
+}
+
+#[test]
+fn an_expired_transactional_id_is_named() {
+    let broker = Broker::start_with(&[("transactional.id.expiration.ms", "500")]);
+    said(&broker, &["topic", "create", "t"]);
+    let idle = producer(&broker, &[("transactional.id", "idle")]);
+    idle.init_transactions(TIMEOUT).expect("an id");
+    wait_until(TIMEOUT, "the expiry", || rows(&broker, &["transaction", "list"]).is_empty().then_some(()));
+    idle.begin_transaction().expect("a transaction");
+    idle.send(BaseRecord::<(), str>::to("t").payload("x")).expect("room");
+    for line in ["errors", "topic why t"] {
+        let error = wait_until(TIMEOUT, "the refusal", || {
+            of_kind(&broker, "error", line).into_iter().find(|it| it["transactional_id"] == "idle")
+        });
+        assert!(error["reason"].to_string().contains("the transactional id has expired"), "{error}");
+    }
 }
 
 #[test]

@@ -298,7 +298,7 @@ fn checks_name_the_nodes_that_they_could_not_check() {
         ("doctor", 0, offline),
         ("audit", 0, offline),
         ("security check", 1, "incomplete: broker 3; coordinator "),
-        ("topic why __ottla_audit --output json", 0, "the errors of broker 3 are unavailable"),
+        ("topic why __ottla_audit --output json", 1, "the errors of broker 3 are unavailable"),
     ] {
         wait_until(TIMEOUT, line, || {
             let output = run(&address, &line.split(' ').collect::<Vec<_>>());

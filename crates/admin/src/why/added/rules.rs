@@ -7,11 +7,8 @@ use ottla_client_sdk::{DescribedGroup, GroupType, TopicPartition};
 use super::{Added, Facts, FirstFetch};
 use crate::growth::streams::{self, Misfit};
 use crate::growth::{named, reset_command};
-use crate::why::{Finding, span};
+use crate::why::{Cause, Finding, span};
 
-pub(super) const INTERNAL_TOPIC_MISMATCH: &str = "internal-topic-mismatch";
-const UNASSIGNED: &str = "new-partitions-unassigned";
-const SKIPPED: &str = "new-partitions-skipped";
 /// The members of a new group start their partitions within this time.
 const STARTS_APART_MS: i64 = 2000;
 /// A member fetches a partition within this time after the assignment.
@@ -44,7 +41,7 @@ impl Added {
         let Some(first) = misfits.iter().min_by_key(|it| !it.is_certain) else {
             if group.state == "NotReady" {
                 self.unchecked.push(
-                    "The group is not ready. Topics of its topology may be missing, or joined topics may have different partition counts: the application's log names them.".to_owned(),
+                    "the brokers cannot tell why the group is not ready; the application's log names topics that are missing or have different partition counts".to_owned(),
                 );
             }
             return;
@@ -62,12 +59,8 @@ impl Added {
             let caveat = "the internal topics were recognized by their names; a repartition topic is not affected if the application sets its partition count";
             lines.insert(0, caveat.to_owned());
         }
-        let finding = Finding::new(INTERNAL_TOPIC_MISMATCH, text, lines, streams::REMEDY.to_owned());
-        self.findings.push(Finding {
-            topic: Some(first.source.clone()),
-            is_hint: !first.is_certain,
-            ..finding
-        });
+        let finding = Finding::new(Cause::InternalTopicMismatch, text, lines, streams::REMEDY.to_owned());
+        self.findings.push(finding.about(&first.source).hint_if(!first.is_certain));
     }
 
     pub(super) fn judge_topic(
@@ -96,6 +89,7 @@ impl Added {
                     lines.push(format!("in {place}, {evidence}"));
                     skipped.push(partition.index);
                     self.skipped.insert(place, offset);
+                    self.uncommitted.extend(partition.committed.is_none().then(|| topic.to_owned()));
                     (total, is_hint) = (total + count, is_hint && !is_certain);
                 }
             }
@@ -110,13 +104,13 @@ impl Added {
                 "Consumers with `auto.offset.reset=latest` start at the end of partitions that are added to a topic. Set `auto.offset.reset=earliest` to prevent that. To read the skipped records, and the later ones of these partitions again, stop all consumers and run:\n{}",
                 reset_command(&group.id, topic, skipped.into_iter())
             );
-            let finding = Finding::new(SKIPPED, text, lines, remedy);
-            self.findings.push(Finding { topic: Some(topic.to_owned()), is_hint, ..finding });
+            let finding = Finding::new(Cause::NewPartitionsSkipped, text, lines, remedy);
+            self.findings.push(finding.about(topic).hint_if(is_hint));
         }
         if !unknown.is_empty() {
             self.unchecked.push(format!(
-                "{} of topic {topic} may have been added recently, and the brokers cannot tell where the group started reading. With `auto.offset.reset=latest` it may have skipped the first records.",
-                named("Partition", &unknown)
+                "{} of topic {topic} may have been added recently, and the brokers cannot tell where the group started reading; with `auto.offset.reset=latest` it may have skipped the first records",
+                named("partition", &unknown)
             ));
         }
     }
@@ -164,8 +158,8 @@ impl Added {
         };
         let lines = filled()
             .map(|it| format!("{} in {topic}-{}", counted(it.end - it.start, "unread record"), it.index));
-        let finding = Finding::new(UNASSIGNED, text, lines.collect(), remedy);
-        self.findings.push(Finding { topic: Some(topic.to_owned()), ..finding.hint() });
+        let finding = Finding::new(Cause::NewPartitionsUnassigned, text, lines.collect(), remedy);
+        self.findings.push(finding.about(topic).hint());
         true
     }
 }

@@ -158,7 +158,7 @@ fn a_late_first_record_alone_is_no_finding() {
 fn an_unknown_start_makes_the_check_incomplete_for_a_day_if_the_partition_was_assigned_later() {
     let mut partitions = assigned(100, true);
     (partitions[1].committed, partitions[1].fetches) = (Some(100), Vec::new());
-    assert!(check("Stable", &partitions, "incomplete").contains("Partition 1"));
+    assert!(check("Stable", &partitions, "incomplete").contains("partition 1"));
     (partitions[0].first_record_ms, partitions[1].first_record_ms) = (Some(1), Some(1_000_000));
     check("Stable", &partitions, "");
 }
@@ -191,7 +191,7 @@ fn an_internal_topic_that_does_not_fit_replaces_the_other_findings() {
     );
     added.judge_topic(&group("Empty"), "orders", &grown(), NOW_MS);
     let mut findings =
-        vec![Finding::new(Cause::NobodyReads.name(), String::new(), Vec::new(), String::new()).hint()];
+        vec![Finding::new(Cause::NobodyReads, String::new(), Vec::new(), String::new()).hint()];
     added.revise(&mut findings);
     let expected = "The Kafka Streams application cannot run: internal topic billing-sums-changelog has 1 partition, but needs 2 to match topic orders.";
     assert_eq!(Vec::from_iter(findings.iter().map(|it| it.text.as_str())), [expected]);

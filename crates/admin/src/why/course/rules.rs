@@ -1,13 +1,12 @@
 //! The findings that come from the shapes of a group's curves. A healthy group has none, so a rule that lacks evidence says nothing.
 
-use ottla_client_sdk::Cause;
 use ottla_client_sdk::internals::{command, counted, option};
 
 use super::{BACKLOG_MS, Course, FAILING_MS, REPEATS_MIN, Track, Trend, Wait};
 use crate::units::{compact_text, count_text};
 use crate::why::shapes::{LASTING_MS, lopsided};
-use crate::why::stuck::{STANDS_STILL, Status};
-use crate::why::{Finding, span};
+use crate::why::stuck::Status;
+use crate::why::{Cause, Finding, hindrance, is_disconnected, span};
 
 /// One jump is a finding for this long, if it is over this many offsets. A rebalance may repeat a few records.
 pub(super) const JUMP_AGE_MS_MAX: i64 = 600_000;
@@ -16,15 +15,6 @@ pub(super) const JUMP_MIN: i64 = 20;
 const OVERTAKEN_IN_MS_MAX: f64 = 3_600_000.0;
 /// The default of `max.poll.interval.ms`. Until then a member may be busy with a record.
 const BUSY_MS_MAX: i64 = 300_000;
-/// These say why an offset stands still, and no record is to blame.
-const HINDRANCES: [Cause; 6] = [
-    Cause::GroupDenied,
-    Cause::TopicDenied,
-    Cause::NoLeader,
-    Cause::OpenTransaction,
-    Cause::OffsetsPending,
-    Cause::DeadLettersBlocked,
-];
 
 impl Wait {
     /// `(6 min, 98 restarts)`
@@ -52,17 +42,17 @@ impl Track {
 impl Course {
     /// Adds its findings to those about the present, and removes what it refutes. Problems stay before hints.
     pub fn revise(&self, findings: &mut Vec<Finding>) {
-        let has = |cause: Cause| findings.iter().any(|it| it.cause == cause.name());
-        let is_hindered = |topic: &str| {
-            let concerns = |it: &&Finding| !it.is_hint && it.topic.as_deref().is_none_or(|own| own == topic);
-            findings.iter().filter(concerns).any(|it| HINDRANCES.iter().any(|cause| cause.name() == it.cause))
-        };
+        let has = |cause: Cause| findings.iter().any(|it| it.cause == cause);
         let mut standing = self.standstills();
-        standing.retain(|(track, _)| {
-            !is_hindered(&track.place.topic) && (track.offset.is_some() || !has(Cause::NotCommitting))
+        standing.retain(|(track, wait)| {
+            // In a crash loop the member is often gone, and a record may still be the cause.
+            let is_gone = wait.restarts == 0
+                && track.member_id.as_ref().is_some_and(|id| is_disconnected(findings, id));
+            hindrance(findings, &track.place.topic).is_none_or(|it| it.is_hint)
+                && !is_gone
+                && (track.offset.is_some() || !has(Cause::NotCommitting))
         });
-        let is_expelled =
-            findings.iter().any(|it| it.cause == Cause::EndlessRebalances.name() && !it.is_hint);
+        let is_expelled = findings.iter().any(|it| it.cause == Cause::EndlessRebalances && !it.is_hint);
         let mut found =
             Vec::from_iter(self.restarts_without_offsets().filter(|_| standing.is_empty() && !is_expelled));
         for tracks in self.topics() {
@@ -75,20 +65,25 @@ impl Course {
             let jump =
                 if loops.is_some() { None } else { self.skipped(tracks).or_else(|| self.went_back(tracks)) };
             let retention = self.retention_nears(tracks, |it| stands(it) || falls_behind.is_some());
-            let all =
-                [self.stands_still(&own), loops, falls_behind, retention, jump, self.redelivered(tracks)];
-            found
-                .extend(all.into_iter().flatten().map(|it| Finding { topic: Some(topic.to_string()), ..it }));
+            let all = [
+                self.stands_still(&own, hindrance(findings, topic).is_some()),
+                loops,
+                falls_behind,
+                retention,
+                jump,
+                self.redelivered(tracks),
+            ];
+            found.extend(all.into_iter().flatten().map(|it| it.about(topic)));
         }
         if !standing.is_empty() || self.keeps_its_rhythm() {
-            findings.retain(|it| it.cause != Cause::NobodyReads.name());
+            findings.retain(|it| it.cause != Cause::NobodyReads);
         }
         // A new member of a group that commits rarely has not missed a commit yet.
         if self.commit_interval_ms > self.patience_ms
             && self.keeps_its_rhythm()
             && self.standstills().is_empty()
         {
-            findings.retain(|it| it.cause != Cause::NotCommitting.name());
+            findings.retain(|it| it.cause != Cause::NotCommitting);
         }
         findings.extend(found);
         findings.sort_by_key(|finding| finding.is_hint);
@@ -145,20 +140,23 @@ impl Course {
         command("group reset", &self.id, &format!("{topic} --partitions {index} --to {offset}"))
     }
 
-    fn show_and_skip(&self, track: &Track, offset: i64) -> String {
-        let offset = track.first_unread.unwrap_or(offset);
+    /// Whether there is evidence that a record blocks the group: its consumers keep trying, and brokers keep sending records. A consumer
+    /// that is merely silent, or that fails before it fetches, would be no better off without the record.
+    fn is_record_suspect(&self, track: &Track, wait: &Wait) -> bool {
+        wait.restarts + wait.recommits > 0 && track.sent.counted(self.now_ms - wait.ms).count() >= 2
+    }
+
+    fn skip_advice(&self, track: &Track, offset: i64) -> String {
         let caveat =
             if track.first_unread.is_some() { "" } else { " (raise --to if the record has a higher offset)" };
-        let options =
-            format!("--partitions {} --from {offset} --count 1 --output json", track.place.partition);
+        let reset = self.reset(track, offset.saturating_add(1));
         format!(
-            "\nShow the record:\n{}\nTo skip it, stop all consumers and reset the group to the offset after that record{caveat}:\n{}",
-            command("consume", &track.place.topic, &options),
-            self.reset(track, offset.saturating_add(1))
+            "\nTo skip it, stop all consumers and reset the group to the offset after that record{caveat}:\n{reset}"
         )
     }
 
-    fn stands_still(&self, standing: &[(&Track, Wait)]) -> Option<Finding> {
+    /// `has_other_suspect` is whether a hint names another possible cause.
+    fn stands_still(&self, standing: &[(&Track, Wait)], has_other_suspect: bool) -> Option<Finding> {
         let (track, wait) = standing.first()?;
         let lines = standing.iter().map(|(track, wait)| {
             format!("{} {}", counted(wait.count, "unread record"), track.standing(wait))
@@ -183,32 +181,29 @@ impl Course {
             }
             (_, 1..) => "The consumer is running, but keeps retrying a record or has paused the partition.",
             _ => {
-                "The consumer is blocked or busy with a record, has paused the partition, or commits rarely or never."
+                "The consumer has stopped, is blocked or busy, has paused the partition, or commits rarely or never. Check its log, and take a thread dump."
             }
         };
-        // Without a commit or a restart, nothing suggests that the first record is the cause.
-        let start = track.start.last().filter(|_| wait.restarts > 0);
-        let commands = match (track.offset, start) {
-            (Some(offset), _) => format!(
-                " The record at offset {} may be the cause. It can also be a later one if the application commits in batches, or the previous one with auto commit.{}",
-                track.first_unread.unwrap_or(offset),
-                self.show_and_skip(track, offset)
-            ),
-            (None, Some(start)) => format!(
-                " With `auto.offset.reset=earliest` the group starts at offset {start}.{}",
-                self.show_and_skip(track, start)
-            ),
-            (None, None) => String::new(),
-        };
+        let is_suspect = self.is_record_suspect(track, wait) && !has_other_suspect;
+        let start = track.start.last().filter(|_| is_suspect && wait.restarts > 0);
+        let offset = track.offset.or(start).map(|offset| track.first_unread.unwrap_or(offset));
+        let advice = offset.map(|offset| {
+            let options = format!("--partitions {} --from {offset} --count 1 --output json", track.place.partition);
+            let show = command("consume", &track.place.topic, &options);
+            if !is_suspect {
+                return format!("\nShow the first unread record:\n{show}");
+            }
+            let reason = match track.offset {
+                Some(_) => format!("The record at offset {offset} may be the cause. It can also be a later one if the application commits in batches, or the previous one with auto commit."),
+                None => format!("With `auto.offset.reset=earliest` the group starts at offset {offset}."),
+            };
+            format!(" {reason}\nShow the record:\n{show}{}", self.skip_advice(track, offset))
+        });
         let text = format!("The group is stuck {}.", track.standing(wait));
-        let finding = Finding::new(STANDS_STILL, text, lines, format!("{guess}{commands}"));
-        let record =
-            track.offset.or(start).map(|offset| (track.place.clone(), track.first_unread.unwrap_or(offset)));
-        Some(Finding {
-            record,
-            is_hint: wait.restarts + wait.recommits == 0 && wait.ms < BUSY_MS_MAX,
-            ..finding
-        })
+        let mut finding =
+            Finding::new(Cause::StandsStill, text, lines, format!("{guess}{}", advice.unwrap_or_default()));
+        finding.record = offset.filter(|_| is_suspect).map(|offset| (track.place.clone(), offset));
+        Some(finding.hint_if(wait.restarts + wait.recommits == 0 && wait.ms < BUSY_MS_MAX))
     }
 
     /// For how long and how often members have come and gone, in a group that has never committed.
@@ -224,7 +219,7 @@ impl Course {
     fn restarts_without_offsets(&self) -> Option<Finding> {
         let (ms, count) = self.failed_starts()?;
         let finding = Finding::new(
-            "restarts-without-commit",
+            Cause::RestartsWithoutCommit,
             format!("The group has had {} restarts in {}, and has never committed an offset.", count_text(count), span(ms)),
             Vec::new(),
             "Each start reads the same records again, or with `auto.offset.reset=latest` misses some. Make the application commit its offsets, or check its log for crashes.".to_owned(),
@@ -253,7 +248,7 @@ impl Course {
         });
         let lines = Some(looping.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
         Some(Finding::new(
-            "offset-goes-back",
+            Cause::OffsetGoesBack,
             format!("The group's offset in topic {} keeps moving backwards, so records are read repeatedly.", tracks[0].place.topic),
             lines,
             "If two applications commit with this `group.id`, for example with `assign`, give each its own. Otherwise check for a consumer that seeks back after a failure or commits out of order.".to_owned(),
@@ -272,7 +267,7 @@ impl Course {
         });
         let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
         let finding = Finding::new(
-            "offset-rewound",
+            Cause::OffsetRewound,
             format!("The group's offset in topic {} has jumped back, so it reads records again.", tracks[0].place.topic),
             lines,
             "If this was not an intentional reset, check for a seek, an old checkpoint, or another application with this `group.id`.".to_owned(),
@@ -298,14 +293,14 @@ impl Course {
         let count = count_text(skips.iter().map(|(_, it)| it.count).sum());
         if skips.iter().any(|(_, it)| it.is_deleted) {
             return Some(Finding::new(
-                "overtaken-by-retention",
+                Cause::OvertakenByRetention,
                 format!("The group has lost at least {count} records of topic {topic}: they were deleted before it read them."),
                 lines.collect(),
                 "Raise `retention.ms` or `retention.bytes`, or read faster. With `auto.offset.reset=none` a consumer fails instead of skipping.".to_owned(),
             ));
         }
         let finding = Finding::new(
-            "records-skipped",
+            Cause::RecordsSkipped,
             format!("The group has skipped at least {count} records of topic {topic} without fetching them."),
             lines.collect(),
             format!(
@@ -355,7 +350,7 @@ impl Course {
             count_text(trend.to.1),
             span(trend.to.0 - trend.from.0)
         );
-        Some(Finding::new("falls-behind", text, lines, remedy.to_owned()))
+        Some(Finding::new(Cause::FallsBehind, text, lines, remedy.to_owned()))
     }
 
     /// `loses_ground` is whether a partition stands still or falls behind.
@@ -394,7 +389,7 @@ impl Course {
         let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| !lines.is_empty())?;
         let alter = command("topic alter", topic, "--config retention.ms=-1 --config retention.bytes=-1");
         Some(Finding::new(
-            "retention-nears",
+            Cause::RetentionNears,
             format!("Retention is about to delete records of topic {topic} that the group has not read."),
             lines,
             format!(
@@ -413,7 +408,7 @@ impl Course {
         let repeats = sent.iter().zip(settled).all(|(sent, settled)| *sent >= 10.0 && *sent >= 3.0 * settled);
         let [sent, settled] = [sent, settled].map(|thirds| count_text(thirds.iter().sum::<f64>() as i64));
         let finding = Finding::new(
-            "redelivered",
+            Cause::Redelivered,
             format!("Records of topic {topic} are being redelivered repeatedly."),
             vec![format!("in {} brokers have sent {sent} records, and all groups have finished {settled}", span(LASTING_MS))],
             "The consumers release the records or let their locks expire, unless other clients read the topic without a group. After `share.delivery.count.limit` deliveries, a record is no longer delivered.".to_owned(),

@@ -91,20 +91,49 @@ impl Scene {
 fn check(course: &Course, mut found: Vec<Finding>, causes: &[&str], words: &[&str]) {
     course.revise(&mut found);
     let all = format!("{found:#?}");
-    assert_eq!(Vec::from_iter(found.iter().map(|it| it.cause)), causes, "{all}");
+    assert_eq!(Vec::from_iter(found.iter().map(|it| it.cause.name())), causes, "{all}");
     words.iter().for_each(|word| assert!(all.contains(word), "{word}: {all}"));
 }
 
 fn finding(cause: Cause) -> Finding {
-    Finding::new(cause.name(), String::new(), Vec::new(), String::new())
+    Finding::new(cause, String::new(), Vec::new(), String::new())
 }
 
 const STEADY: At = |s| 10 * s;
 const AT_5: At = |s| s.min(5);
 
+/// The consumer commits offset 5 every second.
+fn retrying() -> Scene {
+    Scene::of(120).partition(STEADY, AT_5).with(Measure::Commits, |s| s)
+}
+
+#[test]
+fn skipping_is_offered_only_with_evidence_against_the_record() {
+    let offers = |scene: Scene, mut found: Vec<Finding>| {
+        scene.course(None).revise(&mut found);
+        let finding = found.iter().find(|it| it.cause == Cause::StandsStill).expect("the group is stuck");
+        assert_eq!(finding.record.is_some(), finding.remedy.contains("group reset"));
+        finding.record.is_some()
+    };
+    let silent = || Scene::of(400).partition(STEADY, AT_5);
+    let crashing = || silent().group(Measure::Joins, |s| s / 4).group(Measure::Leaves, |s| s / 4);
+    assert!(offers(retrying(), Vec::new()) && offers(crashing(), Vec::new()));
+    assert!(!offers(silent(), Vec::new()));
+    assert!(!offers(crashing().with(Measure::RecordsOut, AT_5), Vec::new()), "it crashes before it fetches");
+    assert!(!offers(retrying(), vec![finding(Cause::TooFewReplicas).hint()]));
+}
+
+#[test]
+fn a_disconnected_member_or_the_cluster_explains_a_standstill() {
+    let mut disconnected = finding(Cause::MemberDisconnected);
+    disconnected.member_id = Some(String::new());
+    check(&retrying().course(None), vec![disconnected], &["member-disconnected"], &[]);
+    check(&retrying().course(None), vec![finding(Cause::TooFewReplicas)], &["too-few-replicas"], &[]);
+}
+
 #[test]
 fn commits_of_the_same_offset_are_no_progress() {
-    let scene = Scene::of(120).partition(STEADY, AT_5).with(Measure::Commits, |s| s);
+    let scene = retrying();
     scene.check(
         &["stands-still"],
         &[
@@ -307,13 +336,13 @@ fn a_marker_in_the_first_interval_of_the_history_is_not_an_unread_record() {
 fn the_status_and_the_record_follow_the_findings() {
     assert_eq!(Scene::of(120).partition(STEADY, |s| s).course(None).status(), Status::FallingBehind);
     let mut found = Vec::new();
-    Scene::of(120).partition(STEADY, AT_5).course(None).revise(&mut found);
+    retrying().course(None).revise(&mut found);
     assert_eq!(found[0].record, Some((TopicPartition::new("t", 0), 5)));
 }
 
 #[test]
 fn the_commands_skip_the_first_unread_record_and_not_a_marker_before_it() {
-    let mut course = Scene::of(120).partition(STEADY, AT_5).course(None);
+    let mut course = retrying().course(None);
     check(&course, Vec::new(), &["stands-still"], &["raise --to", "--to 6`"]);
     course.tracks[0].first_unread = Some(9);
     check(

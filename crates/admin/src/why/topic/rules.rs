@@ -8,7 +8,7 @@ use super::{Evidence, Near, Traffic, saturation};
 use crate::health::Trouble;
 use crate::names::differ_by_affix;
 use crate::refusals::{self, Related, Tie};
-use crate::why::{Finding, ago};
+use crate::why::{Cause, Finding, ago};
 
 /// Words in the names of topics that stay empty while all is well.
 const FAILURE_WORDS: [&str; 6] = ["dlq", "dlt", "dead", "retry", "error", "errors"];
@@ -26,7 +26,8 @@ impl Evidence {
             self.too_few_replicas(),
             self.writes_stalled(),
             self.producer_refused(errors),
-            self.open_transaction(),
+            // A transaction that is open because it cannot be committed must not be aborted.
+            self.transaction_outage.clone().or_else(|| self.open_transaction()),
             self.only_aborted(),
             self.records_deleted(),
             self.similar_topic(|near| self.is_silent() || self.is_taken_over_by(near)),
@@ -52,6 +53,7 @@ impl Evidence {
         let found = [
             self.closed_by_copy().map(Finding::hint),
             self.too_few_replicas(),
+            self.transaction_outage.clone(),
             self.only_aborted(),
             self.records_deleted(),
             self.similar_topic(|near| self.is_silent() && (self.is_unused() || self.is_taken_over_by(near))),
@@ -59,8 +61,8 @@ impl Evidence {
         found.into_iter().flatten().collect()
     }
 
-    fn finding(&self, cause: &'static str, text: String, evidence: Vec<String>, remedy: String) -> Finding {
-        Finding { topic: Some(self.name.clone()), ..Finding::new(cause, text, evidence, remedy) }
+    fn finding(&self, cause: Cause, text: String, evidence: Vec<String>, remedy: String) -> Finding {
+        Finding::new(cause, text, evidence, remedy).about(&self.name)
     }
 
     fn topic_missing(&self) -> Option<Finding> {
@@ -72,7 +74,7 @@ impl Evidence {
             self.near.first().map(|near| format!(" Did you mean {}?", near.name)).unwrap_or_default();
         let text = format!("Topic {} does not exist.{question}", self.name);
         Some(self.finding(
-            "topic-missing",
+            Cause::TopicMissing,
             text,
             Vec::new(),
             format!("Correct the name (`ottla topic list`){create}."),
@@ -82,7 +84,7 @@ impl Evidence {
     fn closed_by_copy(&self) -> Option<Finding> {
         let closure = self.closure?;
         let text = format!("Topic {} is read-only. {}", self.name, closure.meaning());
-        Some(self.finding("closed-by-copy", text, Vec::new(), closure.remedy().to_owned()))
+        Some(self.finding(Cause::ClosedByCopy, text, Vec::new(), closure.remedy().to_owned()))
     }
 
     /// The evidence of the partitions with this trouble, and how many of all they are.
@@ -102,7 +104,7 @@ impl Evidence {
         let (lines, some) = self.troubled(Trouble::NoLeader)?;
         let text = format!("There is no leader for {some}, so producers cannot write there.");
         Some(self.finding(
-            "no-leader",
+            Cause::NoLeader,
             text,
             lines,
             format!("Start a broker that has an in-sync replica. {BROKERS_REMEDY} If that broker is running, its log names the damaged file or failed disk."),
@@ -117,7 +119,7 @@ impl Evidence {
                 format!("Too few replicas are available in {some}: writes with acks=all are rejected.");
             let remedy =
                 format!("Restore the metadata quorum, and start the missing brokers. {BROKERS_REMEDY}");
-            return Some(self.finding("too-few-replicas", text, lines, remedy));
+            return Some(self.finding(Cause::TooFewReplicas, text, lines, remedy));
         }
         let remedy = if self.broken_links.is_empty() {
             "Start the missing brokers, or lower `min.insync.replicas`."
@@ -125,7 +127,7 @@ impl Evidence {
             "Repair the broken link, and start any missing brokers."
         };
         Some(self.finding(
-            "too-few-replicas",
+            Cause::TooFewReplicas,
             format!("Too few replicas are in sync in {some}: writes with acks=all are rejected, and other writes are not visible to consumers."),
             lines,
             format!("{remedy} {BROKERS_REMEDY}"),
@@ -141,19 +143,18 @@ impl Evidence {
             self.blocked_writes.iter().filter(|it| !it.is_refused).map(ToString::to_string).collect();
         let text = format!("Writes to topic {} are waiting to be committed.", self.name);
         let remedy = "Check the disks and the network of the brokers that they wait for. `ottla health` names broken links.";
-        (!lines.is_empty()).then(|| self.finding("writes-stalled", text, lines, remedy.to_owned()))
+        (!lines.is_empty()).then(|| self.finding(Cause::WritesStalled, text, lines, remedy.to_owned()))
     }
 
     /// It is a hint while writes succeed.
     fn broken_link(&self) -> Option<Finding> {
         let finding = self.finding(
-            "broken-link",
+            Cause::BrokenLink,
             format!("Topic {} has replicas on a broker with a broken link to another node.", self.name),
             self.refusals().chain(self.broken_links.iter().cloned()).collect(),
             "Check that the address leads to that node (DNS and `advertised.listeners`), and that the network between the nodes works (firewall rules, routes and MTU). A degraded broker returns automatically after the repair.".to_owned(),
         );
-        (!self.broken_links.is_empty())
-            .then_some(Finding { is_hint: self.blocked_writes.is_empty(), ..finding })
+        (!self.broken_links.is_empty()).then_some(finding.hint_if(self.blocked_writes.is_empty()))
     }
 
     fn slow_broker(&self) -> Option<Finding> {
@@ -164,13 +165,13 @@ impl Evidence {
             "It has left the in-sync replicas, so writes do not wait for it."
         };
         let finding = self.finding(
-            "slow-broker",
+            Cause::SlowBroker,
             format!("Topic {} has replicas on a slow broker. {effect}", self.name),
             self.degraded.iter().map(|(line, _)| line.clone()).collect(),
             "Check the broker's disk, CPU and network. It returns automatically when it is fast again."
                 .to_owned(),
         );
-        Some(Finding { is_hint: !is_awaited, ..finding })
+        Some(finding.hint_if(!is_awaited))
     }
 
     fn producer_refused(&self, errors: &Related) -> Option<Finding> {
@@ -201,12 +202,12 @@ impl Evidence {
             return None;
         }
         let finding = self.finding(
-            "producer-refused",
+            Cause::ProducerRefused,
             format!("Brokers have rejected writes to topic {}.", self.name),
             lines,
             "See the errors below for the reasons. A producer sees them only in its delivery reports, and not at all with `acks=0`.".to_owned(),
         );
-        Some(Finding { is_hint, ..finding })
+        Some(finding.hint_if(is_hint))
     }
 
     fn open_transaction(&self) -> Option<Finding> {
@@ -220,7 +221,7 @@ impl Evidence {
         }
         let count = self.logs.values().map(|log| log.end - log.stable).fold(0, i64::saturating_add);
         let finding = self.finding(
-            "open-transaction",
+            Cause::OpenTransaction,
             format!("An open transaction hides {count} of topic {} from read_committed consumers.", self.name, count = counted(count, "record")),
             lines,
             format!(
@@ -229,7 +230,7 @@ impl Evidence {
                 OpenTransaction::ABORT_WARNING
             ),
         );
-        Some(Finding { is_hint, ..finding })
+        Some(finding.hint_if(is_hint))
     }
 
     /// A line of evidence and the verdict, if the transaction is overdue.
@@ -273,17 +274,17 @@ impl Evidence {
             ))
         }));
         let finding = self.finding(
-            "only-aborted",
+            Cause::OnlyAborted,
             format!("The newest records of topic {} are in aborted transactions, which read_committed consumers skip.", self.name),
             lines,
             "Check why the producer does not commit. The broker aborts a transaction that exceeds `transaction.timeout.ms`, or whose `transactional.id` is taken over by another producer.".to_owned(),
         );
-        Some(Finding { is_hint: aborted.committed_ms.is_some(), ..finding })
+        Some(finding.hint_if(aborted.committed_ms.is_some()))
     }
 
     fn records_deleted(&self) -> Option<Finding> {
         let finding = self.finding(
-            "records-deleted",
+            Cause::RecordsDeleted,
             format!("All records of topic {} have been deleted.", self.name),
             self.retention.clone(),
             "If the topic was not purged, increase `retention.ms`. Retention uses record timestamps, so records expire immediately if their timestamps are old, or in seconds instead of milliseconds.".to_owned(),
@@ -331,7 +332,7 @@ impl Evidence {
             ))
         });
         Some(self.finding(
-            "similar-topic",
+            Cause::SimilarTopic,
             format!("Records go to topic {}, not to {}.", busy.first()?.name, self.name),
             lines.collect(),
             "Configure the same topic name in producers and consumers. With `auto.create.topics.enable`, a misspelled name creates a new topic.".to_owned(),
@@ -352,7 +353,7 @@ impl Evidence {
             option("topic", &self.name)
         );
         let lines = Vec::from_iter(self.traffic.as_ref().and_then(Traffic::former_rate));
-        self.is_silent().then(|| self.finding("nobody-writes", text, lines, remedy).hint())
+        self.is_silent().then(|| self.finding(Cause::NobodyWrites, text, lines, remedy).hint())
     }
 }
 

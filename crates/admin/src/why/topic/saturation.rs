@@ -1,7 +1,7 @@
 //! The finding that a topic has replicas on a saturated disk.
 
 use crate::disks::{DiskActivity, Source};
-use crate::why::Finding;
+use crate::why::{Cause, Finding};
 
 /// `disks` are those with replicas of the topic. The finding is a hint unless producers are the main cause,
 /// since reading a backlog and background work saturate any disk for a while.
@@ -23,8 +23,8 @@ pub(super) fn finding(topic: &str, disks: &[DiskActivity]) -> Option<Finding> {
     };
     let text = format!("Topic {topic} has replicas on a disk that is saturated, mainly by {cause}.");
     let lines = disks.iter().filter(|disk| disk.saturated_by().is_some()).map(ToString::to_string).collect();
-    let finding = Finding::new("disk-saturated", text, lines, remedy.to_owned());
-    Some(Finding { topic: Some(topic.to_owned()), is_hint: source != Source::Producers, ..finding })
+    let finding = Finding::new(Cause::DiskSaturated, text, lines, remedy.to_owned());
+    Some(finding.about(topic).hint_if(source != Source::Producers))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use ottla_client_sdk::{Admin, Operation, Resource, TopicPartition};
 
 use crate::lookups::{PATIENCE, briefly};
 use crate::units::bytes_text;
-use crate::why::Finding;
+use crate::why::{Cause, Finding};
 
 pub(super) struct SizeLimit {
     key: &'static str,
@@ -40,7 +40,7 @@ impl SizeLimit {
         let SizeLimit { key, retention_bytes, segment_bytes, largest: (bytes, place) } = self;
         let freed_from = retention_bytes.saturating_add(*segment_bytes);
         let finding = Finding::new(
-            "segment-too-large",
+            Cause::SegmentTooLarge,
             format!(
                 "`{key}` frees nothing in topic {topic} until a partition has about {}, because only whole segments are deleted.",
                 bytes_text(freed_from)
@@ -54,8 +54,7 @@ impl SizeLimit {
                 "Lower `segment.bytes` to a fraction of `{key}`. The current segment is deleted once the later segments reach `{key}`."
             ),
         );
-        (bytes > retention_bytes && *bytes < freed_from)
-            .then(|| Finding { topic: Some(topic.to_owned()), ..finding.hint() })
+        (bytes > retention_bytes && *bytes < freed_from).then(|| finding.about(topic).hint())
     }
 }
 

@@ -8,10 +8,11 @@ use ottla_client_sdk::internals::{command, option};
 use ottla_client_sdk::{Admin, TopicWriter};
 
 use crate::history::{ClientName, HOUR, History, Kind, Measure, Query, Subject};
-use crate::lookups::{PATIENCE, briefly};
+use crate::lookups::PATIENCE;
+use crate::omissions;
 use crate::units::{bytes_text, compact_text, count_text};
 use crate::why::shapes::{Curve, LASTING_MS, lopsided};
-use crate::why::{Finding, SHORT_HISTORY_MS, span};
+use crate::why::{Cause, Finding, SHORT_HISTORY_MS, needed, span};
 
 /// How far back the curves of partitions and clients are asked for, which may be many.
 const RECENT: Duration = Duration::from_secs(300);
@@ -48,10 +49,16 @@ impl Traffic {
                 Query { kinds: &[Kind::Partition], topics: &topics, ..recent },
                 Query { kinds: &[Kind::Client], age_max: RECENT / 2, ..recent },
             ];
-            let ask = |index: usize| briefly(2 * PATIENCE, History::ask(admin, &queries[index]));
+            let ask = |index: usize| {
+                needed("the topic's history", 2 * PATIENCE, History::ask(admin, &queries[index]))
+            };
             let (whole, partitions, clients) = tokio::join!(ask(0), ask(1), ask(2));
             let [partitions, clients] = [partitions, clients].map(|it| it.flatten().unwrap_or_default());
-            Some(Traffic { name: name.to_owned(), whole: whole??, partitions, clients })
+            let whole = whole??;
+            for broker in &whole.silent_brokers {
+                omissions::report(format!("the history of broker {broker} is unavailable"));
+            }
+            Some(Traffic { name: name.to_owned(), whole, partitions, clients })
         })
     }
 
@@ -68,12 +75,7 @@ impl Traffic {
             ms @ ..SHORT_HISTORY_MS => format!(" (the history covers only the last {})", span(ms)),
             _ => String::new(),
         };
-        let gap = if self.whole.silent_brokers.is_empty() {
-            ""
-        } else {
-            " (incomplete: a broker's history is missing)"
-        };
-        format!(", {written} records/s in and {sent} out{known}{gap}")
+        format!(", {written} records/s in and {sent} out{known}")
     }
 
     /// What it got before it fell silent, if that was steady.
@@ -98,7 +100,7 @@ impl Traffic {
                 self.read_repeatedly(offsets_count),
             ]);
         }
-        found.into_iter().flatten().map(|it| Finding { topic: Some(self.name.clone()), ..it }).collect()
+        found.into_iter().flatten().map(|it| it.about(&self.name)).collect()
     }
 
     /// The clients that have lately written to the topic. Their curves are those of all topics.
@@ -142,7 +144,7 @@ impl Traffic {
         });
         let lines = Some(lines.collect::<Vec<_>>()).filter(|lines| is_all || !lines.is_empty())?;
         Some(Finding::new(
-            "short-lived-producers",
+            Cause::ShortLivedProducers,
             format!("An application creates a new producer for every few records: topic {} has had {of_topic}.", self.name),
             lines,
             "Create one producer and reuse it; it is thread-safe. Each new producer has to connect, authenticate and fetch metadata, and brokers keep its id for `producer.id.expiration.ms`.".to_owned(),
@@ -170,7 +172,7 @@ impl Traffic {
         let user = first.user.strip_prefix("User:").unwrap_or(&first.user);
         let resolve = command("quota resolve", user, &option("client-id", &first.client_id));
         Some(Finding::new(
-            "producer-throttled",
+            Cause::ProducerThrottled,
             format!("Producers of topic {} are throttled by a quota.", self.name),
             lines,
             format!("{resolve} shows which quota applies. Increase it with `ottla quota set`."),
@@ -197,7 +199,7 @@ impl Traffic {
             &format!("--partitions {} --from=-20 --format '{{key}}'", place.partition),
         );
         let finding = Finding::new(
-            "hot-partition",
+            Cause::HotPartition,
             format!(
                 "Partition {place} gets {:.0} % of the records, although the topic has {partitions_count} partitions.",
                 share * 100.0
@@ -218,12 +220,12 @@ impl Traffic {
         written.counted(now_ms - LASTING_MS / 3).next()?;
         let (cause, verb, remedy) = match shift.after < shift.before {
             true => (
-                "writes-dropped",
+                Cause::WritesDropped,
                 "dropped",
                 "Look for a producer that has stopped, or that receives less input.",
             ),
             false => (
-                "writes-surged",
+                Cause::WritesSurged,
                 "surged",
                 "Look for a new producer, a replay, or an application that writes in a loop.",
             ),
@@ -252,7 +254,7 @@ impl Traffic {
         let usual = |written: f64| 2.0 * offsets_count.max(10) as f64 + READERS_MAX * written;
         let repeats = sent.iter().zip(written).all(|(sent, written)| *sent >= usual(written));
         let finding = Finding::new(
-            "read-repeatedly",
+            Cause::ReadRepeatedly,
             format!("The same records of topic {} are being read repeatedly.", self.name),
             vec![format!(
                 "it has {} records, and brokers have sent {} in {}",
@@ -294,7 +296,7 @@ mod tests {
         }
         let mut writer = TopicWriter::default();
         (writer.client_id, writer.host, writer.last_timestamp_ms) = (name.client_id, name.host, 150_000);
-        traffic.findings(3, 1000, &[writer]).iter().map(|it| it.cause).collect()
+        traffic.findings(3, 1000, &[writer]).iter().map(|it| it.cause.name()).collect()
     }
 
     const EVEN: [i64; 3] = [33, 33, 34];

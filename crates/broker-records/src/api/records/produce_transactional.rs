@@ -16,6 +16,7 @@ use ottla_protocol::ids::Uuid;
 use ottla_protocol::records::BatchHeader;
 use ottla_protocol::wire::{Records, Str};
 
+use crate::api::reasons::UNKNOWN_TRANSACTIONAL_ID;
 use crate::api::records::produce::find_topic;
 use crate::api::state::State;
 
@@ -129,7 +130,7 @@ fn refusal(code: ErrorCode, version: i16) -> Refusal {
         Code::TransactionAbortable | Code::InvalidTxnState => {
             (code, "the partition is not part of an open transaction of this producer")
         }
-        Code::InvalidProducerIdMapping => (code, "the producer id does not belong to the transactional id"),
+        Code::InvalidProducerIdMapping => (code, UNKNOWN_TRANSACTIONAL_ID),
         _ => (code, "the transaction could not be verified for this partition"),
     }
 }

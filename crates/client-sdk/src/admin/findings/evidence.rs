@@ -12,8 +12,11 @@ use ottla_protocol::generated::explain_clients::{
 use ottla_protocol::wire::Str;
 
 use super::overdue::Overdue;
+use super::state_topics::Shortage;
+use super::wording::counted;
 use crate::admin::{
     DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType, OpenTransaction,
+    RememberedError,
 };
 use crate::metadata::{Partition, Topic};
 use crate::offsets::TopicPartition;
@@ -40,7 +43,7 @@ pub(super) struct Evidence {
     pub topics: BTreeMap<Str, Topic>,
     /// Topics that members subscribe to, and that do not exist.
     pub missing_topics: BTreeSet<Str>,
-    /// All topics, if one is missing.
+    /// All topics that the user may describe.
     pub topic_names: Vec<Str>,
     /// The partitions of `topics` whose leaders have answered.
     pub logs: BTreeMap<TopicPartition, Log>,
@@ -60,6 +63,14 @@ pub(super) struct Evidence {
     pub connections: Vec<ExplainedConnection>,
     /// For how long `connections` has everything, so that what it lacks did not happen.
     pub complete_ms: i64,
+    /// The errors of requests that have named the group.
+    pub errors: Vec<RememberedError>,
+    /// The internal topics that the group may need, and that cannot be written.
+    pub shortages: Vec<Shortage>,
+    /// Whether the user may not describe the internal topic that stores the group.
+    pub is_home_hidden: bool,
+    /// What could not be checked, and why.
+    pub gaps: Vec<String>,
 }
 
 /// A partition's log, and the group's place in it.
@@ -127,6 +138,15 @@ impl Evidence {
     /// Whether the group is expected to read this partition and to commit offsets for it.
     pub fn is_input(&self, place: &TopicPartition) -> bool {
         !is_own_changelog(&self.id, &place.topic)
+    }
+
+    /// A line of evidence for each partition in which a member has unread records.
+    pub fn unread_lines(&self, member: &GroupMember) -> Vec<String> {
+        let waiting = member.partitions.iter().filter(|place| self.is_input(place)).filter_map(|place| {
+            let lag = self.logs.get(place)?.waiting();
+            (lag > 0).then(|| format!("{} in {place}", counted(lag, "unread record")))
+        });
+        waiting.collect()
     }
 
     pub fn age_ms(&self, timestamp_ms: i64) -> i64 {
@@ -224,6 +244,13 @@ pub(super) fn is_open(connection: &ExplainedConnection) -> bool {
 /// Whether a connection may be that of `ottla` or the console, which look for groups and topics without wanting to read them.
 pub(super) fn may_be_observer(connection: &ExplainedConnection) -> bool {
     connection.software_name == "ottla-client-sdk"
+}
+
+/// Whether a client id is that of `ottla` or the console. They show their errors to their own user, and these say nothing about the
+/// applications of a group or a topic.
+#[must_use]
+pub fn is_own_tool(client_id: &str) -> bool {
+    matches!(client_id, "ottla-cli" | "ottla-console" | "ottla-lag-probe")
 }
 
 /// Whether something happened in the last `ms`. Brokers report an age of -1 for never.

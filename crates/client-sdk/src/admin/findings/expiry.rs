@@ -22,5 +22,5 @@ pub(super) fn find(evidence: &Evidence) -> Option<Finding> {
         "To resume at a known time, stop the consumers and run {}. To keep the offsets of idle groups for as long as their records, leave `offsets.retention.minutes` unset. If the group was evicted, raise `ottla.groups.bytes.max`.",
         command("group reset", &evidence.id, "--topic TOPIC --to TIME")
     );
-    Some(Finding::new(Cause::OffsetsExpired, text, vec![expiry.text.clone()], remedy).hint_if(true))
+    Some(Finding::new(Cause::OffsetsExpired, text, vec![expiry.text.clone()], remedy).hint())
 }

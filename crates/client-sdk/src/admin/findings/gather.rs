@@ -1,4 +1,5 @@
-//! Asks the cluster for evidence. Only the description of the group is needed; any other question may remain unanswered.
+//! Asks the cluster for evidence. Only the description of the group is needed; any other question that remains unanswered
+//! is noted as a gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -11,12 +12,17 @@ use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic}
 use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
 };
+use ottla_protocol::text::counted;
 use ottla_protocol::wire::Str;
+use tokio::time::timeout;
 
-use super::evidence::{Evidence, Log, TRANSACTION_MS_MIN, is_foreign, is_same_client, may_be_observer};
+use super::evidence::{
+    Evidence, Log, TRANSACTION_MS_MIN, is_foreign, is_own_tool, is_same_client, may_be_observer,
+};
+use super::state_topics::{self, SHARE_TOPIC, Shortage, TRANSACTIONS_TOPIC};
 use crate::ErrorCode;
 use crate::admin::explain_broker::pending_topics;
-use crate::admin::{Admin, DescribedGroup, DescribedTransaction, Resource};
+use crate::admin::{Admin, DescribedGroup, DescribedTransaction, ErrorFilter, Resource};
 use crate::client::Route;
 use crate::consumer::Isolation;
 use crate::error::{Error, code_of};
@@ -34,9 +40,13 @@ impl Admin {
     pub(super) fn gather<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Evidence, Error>> {
         Box::pin(async move {
             let mut evidence = Evidence { id: id.to_owned(), ..Evidence::default() };
-            let offsets_topic = optional(self.describe_topic(OFFSETS_TOPIC)).await;
+            // Asking for an internal topic by name would be a denial for most users.
+            let all = evidence.ask("the topics", self.list_topics()).await;
+            let offsets_topic = all.iter().flatten().find(|topic| topic.name == OFFSETS_TOPIC);
+            evidence.is_home_hidden = all.is_some() && offsets_topic.is_none();
             let home = offsets_topic
                 .and_then(|topic| topic.partition(home_of(id, topic.partitions_count())?).cloned());
+            let home_index = home.as_ref().map(|home| home.index);
             if home.as_ref().is_some_and(|home| home.leader.is_none()) {
                 return Ok(Evidence { leaderless_coordinator: home, ..evidence });
             }
@@ -52,7 +62,12 @@ impl Admin {
                     _ => return Err(error),
                 },
             };
-            evidence.pending_topics = optional(pending_topics(self, Some(id))).await.unwrap_or_default();
+            evidence.pending_topics =
+                evidence.ask("unfinished restores", pending_topics(self, Some(id))).await.unwrap_or_default();
+            let filter = ErrorFilter { group: Some(id.to_owned()), ..ErrorFilter::default() };
+            let errors = evidence.ask("the group's errors", self.list_errors(&filter)).await;
+            evidence.errors = errors.map(|report| report.entries).unwrap_or_default();
+            evidence.errors.retain(|error| !is_own_tool(&error.client_id));
             // Positions and offsets come before the ends of the logs, or they could be beyond them.
             self.gather_connections(&mut evidence).await;
             let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -61,20 +76,28 @@ impl Admin {
                 let progress = self.gather_progress(&mut evidence).await;
                 self.gather_topics(&mut evidence, &progress).await;
                 self.gather_logs(&mut evidence, &progress).await;
-                self.gather_transactions(&mut evidence, home.map(|home| home.index)).await;
+                self.gather_transactions(&mut evidence, home_index).await;
             } else if !evidence.is_hidden {
                 let explanation = optional(self.explain_group_despite(id, ErrorCode::GroupIdNotFound)).await;
                 evidence.set_events(explanation.unwrap_or_default().events);
             }
-            let unknown = ErrorCode::UnknownTopicOrPartition.code();
-            let misses_topic =
-                evidence.connections.iter().any(|it| it.refusals.iter().any(|it| it.error_code == unknown));
-            if misses_topic || !evidence.missing_topics.is_empty() {
-                let topics = optional(self.list_topics()).await.unwrap_or_default();
-                evidence.topic_names = topics.into_iter().map(|topic| topic.name).collect();
-            }
+            let all = all.unwrap_or_default();
+            self.gather_shortages(&mut evidence, &all, home_index).await;
+            evidence.topic_names = all.into_iter().map(|topic| topic.name).collect();
             Ok(evidence)
         })
+    }
+
+    /// `home` is the partition that stores the group.
+    async fn gather_shortages(&self, evidence: &mut Evidence, all: &[Topic], home: Option<i32>) {
+        let share = evidence.is_share().then_some((SHARE_TOPIC, None));
+        for (topic, index) in [(OFFSETS_TOPIC, home), (TRANSACTIONS_TOPIC, None)].into_iter().chain(share) {
+            evidence.shortages.extend(Shortage::of(self, all, topic, index).await);
+        }
+        if state_topics::suspicion(evidence).is_some() {
+            let why = "that requires the Describe permission on them";
+            evidence.gaps.push(format!("the replicas of the internal topics could not be checked: {why}"));
+        }
     }
 
     /// A client that is no member is found by one broker, at which it has looked for the group. Then all are asked about it.
@@ -87,14 +110,14 @@ impl Admin {
             .iter()
             .map(|member| (Str::from(&member.client_id), Str::from(&member.host)))
             .collect();
-        let mut answers = self.explain_clients(&evidence.id, &clients, &brokers).await;
+        let mut answers = self.explain_clients(evidence, &clients, &brokers).await;
         let clients_count = clients.len();
         for connection in answers.values().flat_map(|answer| &answer.connections) {
             clients.insert((connection.client_id.clone(), connection.client_host.clone()));
         }
         if clients.len() > clients_count {
             let brokers: Vec<i32> = answers.keys().copied().collect();
-            answers.extend(self.explain_clients(&evidence.id, &clients, &brokers).await);
+            answers.extend(self.explain_clients(evidence, &clients, &brokers).await);
         }
         if answers.len() == brokers_count && answers.values().all(|answer| !answer.incomplete) {
             evidence.complete_ms = answers.values().map(|answer| answer.memory_ms).min().unwrap_or(0);
@@ -105,13 +128,14 @@ impl Admin {
         }
     }
 
+    /// Leaves out what `ottla` and the console were refused, and their connections unless they are members.
     async fn explain_clients(
         &self,
-        group: &str,
+        evidence: &mut Evidence,
         clients: &BTreeSet<(Str, Str)>,
         brokers: &[i32],
     ) -> BTreeMap<i32, ExplainClientsResponse> {
-        let mut request = ExplainClientsRequest { group_id: Str::from(group), ..Default::default() };
+        let mut request = ExplainClientsRequest { group_id: Str::from(&evidence.id), ..Default::default() };
         for (client_id, client_host) in clients.iter().cloned() {
             request.clients.push(WantedClient { client_id, client_host, ..Default::default() });
         }
@@ -122,18 +146,29 @@ impl Admin {
                 &request,
                 EXPLAIN_CLIENTS_VERSIONS,
             );
-            asked.push(optional(call));
+            asked.push(timeout(ANSWER_MAX, call));
         }
-        let answers = join_all(asked).await;
-        let answers = brokers.iter().zip(answers).filter_map(|(broker, answer)| Some((*broker, answer?)));
-        answers.filter(|(_, answer)| answer.error_code == 0).collect()
+        let mut answers = BTreeMap::new();
+        for (broker, answer) in brokers.iter().zip(join_all(asked).await) {
+            let answer = evidence.note(&format!("the clients of broker {broker}"), answer.ok());
+            let Some(mut answer) = answer.filter(|it| it.error_code == 0) else { continue };
+            answer.connections.retain(|it| !is_own_tool(&it.client_id) || evidence.is_members(it));
+            answer
+                .connections
+                .iter_mut()
+                .filter(|it| is_own_tool(&it.client_id))
+                .for_each(|it| it.refusals.clear());
+            answers.insert(*broker, answer);
+        }
+        answers
     }
 
     /// Gathers the events. Returns the group's part of each [`Log`].
     async fn gather_progress(&self, evidence: &mut Evidence) -> BTreeMap<TopicPartition, Log> {
         let mut progress: BTreeMap<TopicPartition, Log> = BTreeMap::new();
+        let id = evidence.id.clone();
         if evidence.is_share() {
-            let offsets = optional(self.share_offsets(&evidence.id)).await;
+            let offsets = evidence.ask("the group's offsets", self.share_offsets(&id)).await;
             evidence.has_offsets = offsets.is_some();
             for (place, offset) in offsets.unwrap_or_default() {
                 progress.insert(
@@ -141,17 +176,20 @@ impl Admin {
                     Log { committed: offset.start_offset, share_lag: offset.lag, ..Log::default() },
                 );
             }
-            let settings = optional(self.describe_configs(&Resource::Group(evidence.id.clone()))).await;
+            let settings = evidence
+                .ask("the group's settings", self.describe_configs(&Resource::Group(id.clone())))
+                .await;
             evidence.share_settings =
                 settings.into_iter().flatten().filter_map(|it| Some((it.key, it.value?))).collect();
         } else {
-            let offsets = optional(self.describe_committed_offsets(&evidence.id)).await;
+            let offsets = evidence.ask("the group's offsets", self.describe_committed_offsets(&id)).await;
             evidence.has_offsets = offsets.is_some();
             for (place, committed) in offsets.unwrap_or_default() {
                 progress.insert(place, Log { committed: Some(committed.offset), ..Log::default() });
             }
         }
-        let explanation = optional(self.explain_group(&evidence.id)).await.unwrap_or_default();
+        let explanation =
+            evidence.ask("the group's events", self.explain_group(&id)).await.unwrap_or_default();
         for partition in explanation.partitions {
             progress.entry(partition.place).or_default().commit_ms = partition.commit_timestamp_ms;
         }
@@ -176,8 +214,12 @@ impl Admin {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let response =
-            optional(self.client.request_metadata(request, self.retries::<MetadataRequest>())).await;
+        let response = evidence
+            .ask(
+                "the group's topics",
+                self.client.request_metadata(request, self.retries::<MetadataRequest>()),
+            )
+            .await;
         for said in response.iter().flat_map(|response| &response.topics) {
             let topic = Topic::from_wire(said);
             match code_of(said.error_code) {
@@ -200,6 +242,7 @@ impl Admin {
                 led.map(|partition| TopicPartition { topic: topic.name.clone(), partition: partition.index }),
             );
         }
+        let led_count = places.len();
         // In this order, records that are written in between do not look like a transaction.
         let ends = self.find_once(&places, Position::End, Isolation::Uncommitted).await;
         let places: Vec<TopicPartition> = ends.keys().cloned().collect();
@@ -225,6 +268,10 @@ impl Admin {
             }
             evidence.logs.insert(place, log);
         }
+        if evidence.logs.len() < led_count {
+            let missing = counted(led_count - evidence.logs.len(), "partition");
+            evidence.gaps.push(format!("{missing} could not be checked: a leader did not respond"));
+        }
     }
 
     async fn find_once(
@@ -241,7 +288,8 @@ impl Admin {
     /// `home` is the partition that stores the group.
     async fn gather_transactions(&self, evidence: &mut Evidence, home: Option<i32>) {
         let states = ["Ongoing", "PrepareCommit", "PrepareAbort"];
-        evidence.transactions = optional(self.list_transactions(&states)).await.unwrap_or_default();
+        evidence.transactions =
+            evidence.ask("the open transactions", self.list_transactions(&states)).await.unwrap_or_default();
         let held_back: Vec<TopicPartition> = evidence
             .logs
             .iter()
@@ -249,7 +297,8 @@ impl Admin {
             .map(|(place, _)| place.clone())
             .collect();
         if !held_back.is_empty() {
-            evidence.open_transactions = optional(self.open_transactions(&held_back)).await;
+            evidence.open_transactions =
+                evidence.ask("the open transactions", self.open_transactions(&held_back)).await;
         }
         let committing = committing_transactions(evidence, home);
         if !committing.is_empty() && self.withholds_offsets(evidence).await {
@@ -314,9 +363,37 @@ fn committing_transactions(evidence: &Evidence, home: Option<i32>) -> Vec<Descri
     old.filter(|it| it.partitions.iter().any(is_home)).cloned().collect()
 }
 
+impl Evidence {
+    /// The answer, if there is one in time. `what` names the subject of the question.
+    async fn ask<T>(&mut self, what: &str, question: impl Future<Output = Result<T, Error>>) -> Option<T> {
+        let answer = timeout(ANSWER_MAX, question).await.ok();
+        self.note(what, answer)
+    }
+
+    fn note<T>(&mut self, what: &str, answer: Option<Result<T, Error>>) -> Option<T> {
+        self.gaps.extend(gap(what, answer.as_ref()));
+        answer?.ok()
+    }
+}
+
+/// Says what a diagnosis lacks after this answer, which is `None` after a timeout. An API that the cluster does not have is no gap. Neither
+/// is a denial: the rules that need the answer say so themselves when it matters.
+#[must_use]
+pub fn gap<T>(what: &str, answer: Option<&Result<T, Error>>) -> Option<String> {
+    let why = match answer {
+        Some(Ok(_) | Err(Error::Unsupported { .. })) => return None,
+        Some(Err(error)) if error.code().is_some_and(|it| it.name().ends_with("_AUTHORIZATION_FAILED")) => {
+            return None;
+        }
+        Some(Err(error)) => error.to_string(),
+        None => "no response in time".to_owned(),
+    };
+    Some(format!("{what} could not be checked: {why}"))
+}
+
 /// The answer, if there is one in time.
-async fn optional<T>(question: impl Future<Output = Result<T, Error>>) -> Option<T> {
-    let answer = tokio::time::timeout(ANSWER_MAX, question).await.ok()?;
+pub(super) async fn optional<T>(question: impl Future<Output = Result<T, Error>>) -> Option<T> {
+    let answer = timeout(ANSWER_MAX, question).await.ok()?;
     answer.inspect_err(|error| tracing::debug!(%error, "diagnosing a group without this answer")).ok()
 }
 

@@ -27,6 +27,9 @@ const OVERDUE_MS: i64 = 15_000;
 
 /// `found` are the findings of other rules, which may explain why a member does nothing.
 pub(super) fn find(evidence: &Evidence, found: &[Finding]) -> Vec<Finding> {
+    if found.iter().any(|it| it.cause == Cause::TooFewReplicas && !it.is_hint) {
+        return Vec::new();
+    }
     let mut findings = endless_rebalances(evidence);
     findings.extend(nobody_reads(evidence));
     findings.extend(no_subscription(evidence).filter(|_| found.is_empty()));
@@ -47,11 +50,14 @@ pub(super) fn find(evidence: &Evidence, found: &[Finding]) -> Vec<Finding> {
     }
     let readers = evidence.readers();
     let may_begin = evidence.committing_transactions.is_empty();
-    for member in evidence.members() {
+    let is_connected =
+        |member: &&GroupMember| !found.iter().any(|it| it.member_id.as_ref() == Some(&member.id));
+    for member in evidence.members().iter().filter(is_connected) {
         let is_recent = |ms: i64| evidence.age_ms(ms) < evidence.patience_ms();
         if !member.partitions.iter().filter_map(|place| evidence.logs.get(place)?.commit_ms).any(is_recent) {
             let silent = not_fetching(evidence, member, stable_ms).filter(|_| may_begin);
-            findings.extend(silent.or_else(|| not_committing(evidence, member, &readers)));
+            let finding = silent.or_else(|| not_committing(evidence, member, &readers));
+            findings.extend(finding.map(|it| it.of_member(&member.id)));
         }
     }
     findings
@@ -102,7 +108,7 @@ fn nobody_reads(evidence: &Evidence) -> Option<Finding> {
     };
     let text = format!("The group has no active members and a lag of {count}.");
     let finding = Finding::new(Cause::NobodyReads, text, lines, remedy);
-    (count > 0).then(|| finding.hint_if(true))
+    (count > 0).then(|| finding.hint())
 }
 
 /// Brokers see no error here: librdkafka does not join while it has no topic, and other clients join with none.
@@ -146,8 +152,7 @@ fn no_subscription(evidence: &Evidence) -> Option<Finding> {
         "Check `ottla errors {}`. If there are none, check the subscription: a pattern must match a topic that the client may describe (`ottla topic list`), and manually assigned partitions must exist.",
         option("group", &evidence.id)
     );
-    (!lines.is_empty())
-        .then(|| Finding::new(Cause::NoSubscription, text.to_owned(), lines, remedy).hint_if(true))
+    (!lines.is_empty()).then(|| Finding::new(Cause::NoSubscription, text.to_owned(), lines, remedy).hint())
 }
 
 fn spare_members(evidence: &Evidence) -> Option<Finding> {
@@ -215,11 +220,7 @@ fn not_fetching(evidence: &Evidence, member: &GroupMember, stable_ms: i64) -> Op
         .into_iter()
         .filter(|age| *age >= 0)
         .fold(stable_ms.min(connected_ms).min(evidence.complete_ms), i64::min);
-    let waiting = member.partitions.iter().filter(|place| evidence.is_input(place)).filter_map(|place| {
-        let lag = evidence.logs.get(place)?.waiting();
-        (lag > 0).then(|| format!("{} in {place}", counted(lag, "unread record")))
-    });
-    let mut lines: Vec<String> = waiting.collect();
+    let mut lines = evidence.unread_lines(member);
     if silent_ms < evidence.patience_ms() || lines.is_empty() {
         return None;
     }
@@ -228,7 +229,7 @@ fn not_fetching(evidence: &Evidence, member: &GroupMember, stable_ms: i64) -> Op
         Cause::NotFetching,
         format!("Member {}, {}, is in the group but is not fetching.", member.id, wording::member(member)),
         lines,
-        "The consumer is blocked or busy, has paused its partitions, or cannot reach their leaders. Take a thread dump, and run `ottla doctor` on its host. A lower `max.poll.interval.ms` gets its partitions reassigned sooner.".to_owned(),
+        "The consumer is blocked or busy, has paused its partitions, cannot reach their leaders, or has stopped without closing its connections. Take a thread dump, and run `ottla doctor` on its host. A lower `max.poll.interval.ms` gets its partitions reassigned sooner.".to_owned(),
     );
     Some(finding.hint_if(silent_ms < BUSY_MS_MAX))
 }

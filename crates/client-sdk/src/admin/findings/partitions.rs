@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::evidence::{Evidence, Log, RECENT_MS, Reader, Readers, is_open, is_within, readers_of};
 use super::gather::OFFSETS_TOPIC;
+use super::state_topics::{TRANSACTIONS_TOPIC, replicas_line};
 use super::wording::{command, counted, option, quoted, seen, span};
 use super::{Cause, Finding};
 use crate::admin::{DescribedTransaction, OpenTransaction};
@@ -24,19 +25,17 @@ pub(super) fn find(evidence: &Evidence) -> Vec<Finding> {
         findings.extend(out_of_range(evidence, of_topic, &readers));
         findings.extend(started_at_end(evidence, of_topic, &readers));
     }
-    findings.extend(open_transactions(evidence, &readers));
-    findings.extend(withheld_offsets(evidence, &readers));
+    // A transaction that is open because it cannot be committed must not be aborted.
+    if !evidence.shortages.iter().any(|it| it.topic == TRANSACTIONS_TOPIC) {
+        findings.extend(open_transactions(evidence, &readers));
+        findings.extend(withheld_offsets(evidence, &readers));
+    }
     findings
 }
 
 fn no_leader(evidence: &Evidence) -> Vec<Finding> {
     let finding = |topic: &str, text: String, partitions: Vec<&Partition>| {
-        let line = |it: &&Partition| {
-            format!(
-                "{topic}-{} has replicas on brokers {:?}, in sync on {:?}",
-                it.index, it.replicas, it.in_sync_replicas
-            )
-        };
+        let line = |it: &&Partition| replicas_line(topic, it);
         Finding::new(Cause::NoLeader, text, partitions.iter().map(line).collect(), LEADER_REMEDY.to_owned())
             .about(topic)
     };
@@ -101,7 +100,7 @@ fn out_of_range<'a>(evidence: &Evidence, logs: &Logs<'a>, readers: &Readers<'a>)
     };
     let reset = reset(evidence, topic, &format!("--partitions {} --to beginning", indexes.join(",")));
     let remedy = format!(
-        "Stop the consumers and run {reset}, or use `--to end`. Otherwise `auto.offset.reset` determines where they resume."
+        "Stop the consumers and run {reset}. Otherwise `auto.offset.reset` determines where they resume."
     );
     Some(Finding::new(Cause::OffsetOutOfRange, text, lines, remedy).about(topic))
 }

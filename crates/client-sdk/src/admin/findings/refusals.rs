@@ -9,6 +9,7 @@ use super::evidence::{Evidence, RECENT_MS, is_foreign, is_open, is_same_client, 
 use super::wording::{allow_read, client, command, option, seen, span, user};
 use super::{Cause, Finding};
 use crate::ErrorCode;
+use crate::admin::RememberedError;
 use crate::error::code_of;
 
 const METADATA: i16 = 3;
@@ -48,6 +49,7 @@ pub(super) fn find(evidence: &Evidence) -> Vec<Finding> {
     // Each takes a search through all names.
     let missing = missing.iter().take(super::FINDINGS_PER_CAUSE_MAX);
     findings.extend(missing.map(|(topic, refused)| topic_missing(evidence, topic, refused)));
+    findings.extend(member_refused(evidence));
     findings.extend(throttled(evidence));
     findings
 }
@@ -125,6 +127,62 @@ fn group_denied(evidence: &Evidence, refused: &[Refused<'_>]) -> Option<Finding>
         allow_read(user(first), "group", Some(&evidence.id)),
     );
     Some(finding.hint_if(!refused.iter().any(is_certain)))
+}
+
+/// Whether an error still keeps a consumer from joining or from committing. Those that clients recover from by themselves do not count.
+fn is_lasting(evidence: &Evidence, error: &RememberedError) -> bool {
+    use ErrorCode as E;
+    let age_ms = evidence.age_ms(error.last_timestamp_ms);
+    let is_last_word = evidence.members().is_empty()
+        && evidence.events.last().is_none_or(|it| it.timestamp_ms <= error.last_timestamp_ms);
+    let is_join =
+        error.api.as_deref().is_some_and(|api| api == "JoinGroup" || api.ends_with("GroupHeartbeat"));
+    match error.code {
+        Some(E::OffsetMetadataTooLarge | E::InvalidCommitOffsetSize) => {
+            age_ms <= RECENT_MS
+                && evidence.logs.values().all(|log| log.commit_ms < Some(error.last_timestamp_ms))
+        }
+        // Denials have rules of their own.
+        None
+        | Some(
+            E::GroupAuthorizationFailed
+            | E::TopicAuthorizationFailed
+            | E::UnknownMemberId
+            | E::FencedMemberEpoch
+            | E::StaleMemberEpoch
+            | E::IllegalGeneration
+            | E::RebalanceInProgress,
+        ) => false,
+        Some(code) if code.is_retriable() => is_join && is_last_word && age_ms <= RECENT_MS,
+        Some(_) => {
+            is_join
+                && (is_last_word
+                    || (age_ms <= RECENT_MS && !evidence.has_joined_within(&error.client_id, age_ms)))
+        }
+    }
+}
+
+fn member_refused(evidence: &Evidence) -> Option<Finding> {
+    let refused: Vec<_> = evidence.errors.iter().filter(|it| is_lasting(evidence, it)).collect();
+    let latest = refused.first()?;
+    let line = |it: &&RememberedError| {
+        let (client, ago) = (client(&it.client_id, &it.host), span(evidence.age_ms(it.last_timestamp_ms)));
+        format!("{client} got {} {ago} ago", it.error)
+    };
+    let api = latest.api.as_deref().unwrap_or_default();
+    let finding = Finding::new(
+        Cause::MemberRefused,
+        format!(
+            "The coordinator rejects a consumer's {api} requests: {}.",
+            latest.reason.trim_end_matches('.')
+        ),
+        refused.iter().map(line).collect(),
+        "Correct the setting of the consumer or of the brokers, and restart the consumer.".to_owned(),
+    );
+    let is_member = evidence.members().iter().any(|it| it.client_id == latest.client_id);
+    let is_certain = evidence.age_ms(latest.last_timestamp_ms) <= RECENT_MS
+        && (evidence.members().is_empty() || is_member);
+    Some(finding.hint_if(!is_certain))
 }
 
 /// `topic` is `None` if the caller may not describe it.

@@ -8,10 +8,12 @@ use ottla_protocol::wire::Str;
 use super::evidence::{Evidence, Log};
 use super::gather::home_of;
 use super::judge;
+use super::state_topics::{SHARE_TOPIC, Shortage, TRANSACTIONS_TOPIC};
 use super::wording::{allow_read, command, quoted};
 use crate::ErrorCode;
 use crate::admin::{
-    ActiveProducer, DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType, OpenTransaction,
+    ActiveProducer, DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType,
+    OpenTransaction, RememberedError,
 };
 use crate::metadata::{Partition, Topic};
 use crate::offsets::TopicPartition;
@@ -447,4 +449,70 @@ fn omitted_findings_are_counted() {
         evidence.topics.insert(name, Topic { partitions: vec![Partition::default()], ..Topic::default() });
     }
     assert!(check(&evidence, &["no-leader"; 20].join(" ")).contains("not shown: 3"));
+}
+
+/// The healthy group, whose member has five unread records and whose connections were closed 20 s ago.
+fn killed() -> Evidence {
+    let mut evidence = healthy();
+    (log(&mut evidence).end, log(&mut evidence).stable, position(&mut evidence).age_ms) = (15, 15, 20_000);
+    evidence.connections.iter_mut().for_each(|it| it.closed_age_ms = 20_000);
+    evidence
+}
+
+#[test]
+fn a_member_without_connections_is_disconnected_and_not_busy() {
+    let mut evidence = killed();
+    assert!(check(&evidence, "member-disconnected").contains("closed for 20 s"));
+    evidence.connections.push(connection(100_000));
+    check(&evidence, "member-disconnected");
+    evidence.connections[2].opened_age_ms = 19_000;
+    check(&evidence, "not-fetching?");
+
+    let mut evidence = killed();
+    evidence.connections[0].closed_age_ms = -1;
+    check(&evidence, "not-fetching?");
+    (evidence.connections[0].closed_age_ms, evidence.complete_ms) = (20_000, 0);
+    check(&evidence, "");
+}
+
+#[test]
+fn a_static_member_that_has_closed_is_disconnected() {
+    let mut evidence = healthy();
+    let member = &mut group(&mut evidence).members[0];
+    (member.instance_id, member.epoch) = (Some("one".to_owned()), Some(-2));
+    assert!(check(&evidence, "member-disconnected?").contains("`group.instance.id=one`"));
+}
+
+#[test]
+fn a_refused_join_counts_until_the_client_has_joined() {
+    let error = |code: ErrorCode| RememberedError {
+        client_id: "app".to_owned(),
+        api: Some("JoinGroup".to_owned()),
+        code: Some(code),
+        last_timestamp_ms: NOW_MS - 1_000,
+        ..Default::default()
+    };
+    let mut evidence = healthy();
+    evidence.errors = vec![error(ErrorCode::UnknownMemberId), error(ErrorCode::NotCoordinator)];
+    check(&evidence, "");
+    evidence.errors.push(error(ErrorCode::InvalidSessionTimeout));
+    check(&evidence, "member-refused");
+    evidence.events.push(event("joined", 1, 100));
+    check(&evidence, "");
+}
+
+#[test]
+fn an_internal_topic_without_enough_replicas_is_blamed_instead_of_the_consumer() {
+    let shortage = |topic| vec![Shortage { topic, partitions: vec![Partition::default()], needed: Some(2) }];
+    check(&Evidence { shortages: shortage(SHARE_TOPIC), ..healthy() }, "too-few-replicas");
+    let mut evidence = Evidence { shortages: shortage(TRANSACTIONS_TOPIC), ..healthy() };
+    check(&evidence, "");
+    position(&mut evidence).age_ms = 20_000;
+    (log(&mut evidence).end, log(&mut evidence).stable, log(&mut evidence).aged) = (15, 15, Some(15));
+    check(&evidence, "too-few-replicas");
+
+    (evidence.shortages, evidence.is_home_hidden) = (Vec::new(), true);
+    let partition = &mut evidence.topics.get_mut("orders").expect("it is there").partitions[0];
+    (partition.replicas, partition.in_sync_replicas) = (vec![1, 2], vec![1]);
+    check(&evidence, "too-few-replicas? not-fetching?");
 }
