@@ -103,7 +103,11 @@ pub(super) async fn writers(admin: &Admin, topics: &[&str]) -> Option<Vec<TopicW
     if topics.is_empty() {
         return Some(Vec::new());
     }
-    let mut writers = needed("the producers", 3 * PATIENCE, admin.list_writers(topics)).await?.entries;
+    let report = needed("the producers", 3 * PATIENCE, admin.list_writers(topics)).await?;
+    if report.is_own_only && report.entries.is_empty() {
+        return None;
+    }
+    let mut writers = report.entries;
     let mut seen = BTreeSet::new();
     writers.retain(|it| {
         seen.insert((
