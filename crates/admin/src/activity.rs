@@ -18,8 +18,8 @@ use self::samples::{Counter, Sample};
 use crate::history::{HOUR, History, Kind, Measure, Query, Subject};
 use crate::lag::{self, Lag, ListedGroup};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
+use crate::omissions;
 use crate::times::now_ms;
-use crate::units::duration_text;
 use crate::why::stuck::{StatusFields, Survey};
 
 /// What to say where [`clients`] has no answer.
@@ -46,8 +46,6 @@ pub struct Coverage {
     pub window_ms: i64,
     /// Since when all is known, at most as far back as was looked.
     pub since_ms: i64,
-    /// What is missing, in sentences.
-    pub gaps: Vec<String>,
 }
 
 impl Coverage {
@@ -55,28 +53,21 @@ impl Coverage {
         let now_ms = history.now_ms();
         let from_ms = now_ms.saturating_sub(millis(window));
         let begin_ms = history.times_ms.iter().rfind(|ms| **ms <= from_ms).or(history.times_ms.first());
-        let mut gaps = Vec::new();
         if !history.silent_brokers.is_empty() {
             let ids: Vec<String> = history.silent_brokers.iter().map(i32::to_string).collect();
             let brokers = if ids.len() == 1 { "broker" } else { "brokers" };
-            gaps.push(format!("no history from {brokers} {}, so the rates may be too low", ids.join(", ")));
-        }
-        // A broker that is asked for a window may begin a little after it, at the bound of an interval.
-        if history.times_ms.first().is_some_and(|first_ms| history.since_ms > from_ms.max(*first_ms) + 1000) {
-            let age = duration_text(now_ms - history.since_ms);
-            gaps.push(format!("a broker started {age} ago, so its earlier traffic is missing"));
+            omissions::report(format!(
+                "no history from {brokers} {}, so the rates may be too low",
+                ids.join(", ")
+            ));
         }
         if history.is_incomplete {
-            gaps.push(
-                "the least active entries are missing because the history reached a size limit".to_owned(),
+            omissions::report(
+                "the least active entries are missing because the history reached a size limit",
             );
         }
         let window_ms = begin_ms.map_or(0, |begin_ms| now_ms - begin_ms);
-        Coverage { is_sampled: false, window_ms, since_ms: history.since_ms, gaps }
-    }
-
-    fn add_gaps(&mut self, lookups: Lookups<'_>) {
-        self.gaps.extend(lookups.gaps.iter().map(|(what, why)| format!("some {what} are missing: {why}")));
+        Coverage { is_sampled: false, window_ms, since_ms: history.since_ms }
     }
 
     fn per_second(&self, count: i64) -> Option<f64> {
@@ -171,6 +162,7 @@ pub fn topics<'a>(
 }
 
 fn remembered_topics(topics: &[Topic], history: &History, window: Duration) -> Activity<TopicActivity> {
+    let window = known_part(window, history);
     let coverage = Coverage::of(history, window);
     let rows = topics.iter().map(|topic| {
         let subject = Subject::Topic(topic.name.to_string());
@@ -218,10 +210,9 @@ async fn sampled_topics(
             }
         }
     }
-    let mut coverage = samples.add(sample, window);
-    coverage.add_gaps(lookups);
+    let coverage = samples.add(sample, window);
     if directories.is_none() {
-        coverage.gaps.push("the brokers did not report log sizes, so byte rates are unknown".to_owned());
+        omissions::report("the brokers did not report log sizes, so byte rates are unknown");
     }
     let rows = topics.iter().map(|topic| {
         let rate = |counter| coverage.per_second(samples.growth(&topic.name, counter)?);
@@ -253,12 +244,12 @@ pub fn groups<'a>(
         let groups = Vec::from_iter(&groups);
         let listed = lag::of_groups(&mut lookups, &groups).await?;
         let Survey { statuses, gap } = Survey::of(admin, &groups, Some(&listed)).await;
-        let mut coverage = match &history {
+        let window = history.as_ref().map_or(window, |history| known_part(window, history));
+        let coverage = match &history {
             Some(history) => Coverage::of(history, window),
             None => samples.add(sample_of_groups(&listed, at_ms), window),
         };
-        coverage.add_gaps(lookups);
-        coverage.gaps.extend(gap);
+        gap.into_iter().for_each(omissions::report);
         let rows = groups.iter().map(|group| {
             let listed = listed.get(&group.id);
             let progress = match &history {
@@ -372,11 +363,11 @@ pub async fn clients(admin: &Admin, window: Duration) -> Result<Option<Activity<
 
 /// Like [`clients`], from a history that is at hand.
 pub fn remembered_clients(history: &History, window: Duration) -> Activity<ClientActivity> {
-    let mut coverage = Coverage::of(history, window);
+    let window = known_part(window, history);
+    let coverage = Coverage::of(history, window);
     if history.is_own_only {
-        coverage.gaps.push(
-            "other users' clients are not shown: that requires the Describe permission on the cluster"
-                .to_owned(),
+        omissions::report(
+            "other users' clients are not shown: that requires the Describe permission on the cluster",
         );
     }
     let rows = history.series.iter().filter_map(|(subject, series)| {
@@ -443,13 +434,17 @@ pub fn last_uses<'a>(
                 last_read_ms: last(topic, Measure::BytesOut),
             }
         });
-        let mut coverage = match &history {
+        let coverage = match &history {
             Some(history) => Coverage::of(history, HOUR),
             None => Coverage { is_sampled: true, since_ms: now_ms(), ..Coverage::default() },
         };
-        coverage.add_gaps(lookups);
         Ok(Activity { rows: rows.collect(), coverage })
     })
+}
+
+/// The part of the window that all brokers remember. Rates over the time before a broker's start would be too low.
+fn known_part(window: Duration, history: &History) -> Duration {
+    window.min(Duration::from_millis((history.now_ms() - history.since_ms).max(1).unsigned_abs()))
 }
 
 fn millis(time: Duration) -> i64 {

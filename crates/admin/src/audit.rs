@@ -12,15 +12,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::SingleFetcher;
-use ottla_client_sdk::{Admin, Client, Error, ErrorCode, Isolation, Operation, Position, TopicPartition};
-use serde::Serialize;
+use ottla_client_sdk::{Admin, Client, Error, ErrorCode, Isolation, Position, TopicPartition};
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout};
 
 pub use self::event::{Event, KINDS};
 pub use self::selection::Query;
 use self::selection::Selection;
-use crate::lookups::{PATIENCE, briefly};
+use crate::omissions::Omission;
 use crate::purge::{PROTECTION, setting};
 
 pub const TOPIC: &str = "__ottla_audit";
@@ -38,19 +37,13 @@ pub struct Trail {
     pub events: Vec<Event>,
     /// If the limit has cut off older events, the [`Query::before`] that selects them.
     pub older: Option<(i64, String)>,
-    /// All other reasons why matching events may be missing.
-    pub gaps: Vec<Gap>,
 }
 
-/// A reason why a result is incomplete.
-#[derive(Serialize)]
-pub struct Gap {
-    /// For programs; it does not change.
-    pub cause: &'static str,
-    pub text: String,
+fn gap(cause: &'static str, text: String) -> Omission {
+    Omission { cause: Some(cause), text }
 }
 
-/// Finds the newest events that match. After `time_max`, it returns what it has found, with a gap.
+/// Finds the newest events that match. After `time_max`, it returns what it has found, and reports an omission.
 ///
 /// # Errors
 /// The topic does not exist, may not be read, or is unavailable. See [`explain`].
@@ -72,9 +65,9 @@ pub fn search<'a>(
         let of_brokers = coverage::gaps(&admin).await;
         let log = reader.offset(Position::Beginning).await?..reader.offset(Position::End).await?;
         let scanned = timeout(time_max.unwrap_or(Duration::MAX), reader.scan(log, query)).await;
-        let mut trail = reader.selection.finish();
-        trail.gaps.extend(of_brokers);
-        let mut add = |cause, text| trail.gaps.push(Gap { cause, text });
+        let (trail, gaps) = reader.selection.finish();
+        gaps.into_iter().chain(of_brokers).for_each(Omission::report);
+        let add = |cause, text| gap(cause, text).report();
         match scanned {
             Ok(scanned) => scanned?,
             Err(_elapsed) => {
@@ -107,14 +100,8 @@ pub fn explain(error: &Error) -> String {
     }
 }
 
-/// Whether the user has DescribeConfigs. Simply trying would add a denial to the trail with each search.
-fn shows_settings(allowed: Option<Vec<Operation>>) -> bool {
-    allowed.is_some_and(|allowed| allowed.contains(&Operation::DescribeConfigs))
-}
-
 async fn is_unprotected(admin: &Admin) -> bool {
-    shows_settings(briefly(PATIENCE, admin.topic_authorized_operations(TOPIC)).await)
-        && setting(admin, TOPIC, PROTECTION).await.is_some_and(|it| !it.eq_ignore_ascii_case("true"))
+    setting(admin, TOPIC, PROTECTION).await.is_some_and(|it| !it.eq_ignore_ascii_case("true"))
 }
 
 struct Reader<'a> {
@@ -146,7 +133,8 @@ impl Reader<'_> {
                 start = start.max(self.offset_at(ms).await?);
             }
         }
-        self.selection.has_expired |= log.start > 0 && start <= log.start;
+        // Without a start time, the search is for the events that the trail still has.
+        self.selection.has_expired |= query.since_ms.is_some() && log.start > 0 && start <= log.start;
         self.read(first_later..log.end).await
     }
 

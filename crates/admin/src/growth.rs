@@ -68,8 +68,10 @@ pub fn warnings<'a>(
         let is_listed = all.is_some() && listed.is_some();
         let (all, listed) = (all.unwrap_or_default(), listed.unwrap_or_default());
         let counts = streams::counts(&all);
-        let ((readers, unexamined), empty) =
-            tokio::join!(readers(admin, &listed, &counts), empty_topics(admin, &all, topics));
+        // A lookup that fails makes the warnings more cautious; it does not make the change incomplete.
+        let examined =
+            async { tokio::join!(readers(admin, &listed, &counts), empty_topics(admin, &all, topics)) };
+        let (((readers, unexamined), empty), _omissions) = crate::omissions::collect(examined).await;
         let gap = if !is_listed {
             Some("The groups and topics could not be listed, so other groups may be affected.".to_owned())
         } else if unexamined > 0 {

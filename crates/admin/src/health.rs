@@ -132,15 +132,15 @@ pub fn offline_directories(directories: &[LogDirectory]) -> impl Iterator<Item =
     directories.iter().filter(|directory| directory.error.is_some())
 }
 
-/// What the brokers know to be wrong with their disks and their bucket, and why there may be more.
-pub async fn storage_problems(admin: &Admin) -> (Vec<StorageProblem>, Vec<String>) {
+/// What the brokers know to be wrong with their disks and their bucket.
+pub async fn storage_problems(admin: &Admin) -> Vec<StorageProblem> {
     let asked = async {
         admin.list_storage_problems().await.map(|it| (it.entries, brokers::silent_gaps(&it.silent_brokers)))
     };
     let found = checked("the brokers' storage", 2 * PATIENCE, asked).await;
-    let (problems, mut gaps) = found.unwrap_or_else(|gap| (Vec::new(), vec![gap]));
-    gaps.extend(brokers::offline_gaps(admin).await);
-    (problems, gaps)
+    let (problems, gaps) = found.unwrap_or_else(|gap| (Vec::new(), vec![gap]));
+    gaps.into_iter().chain(brokers::offline_gaps(admin).await).for_each(crate::omissions::report);
+    problems
 }
 
 /// One text for each problem, however many brokers have it.

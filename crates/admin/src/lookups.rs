@@ -10,6 +10,7 @@ use ottla_client_sdk::{Admin, Error, ErrorCode, FoundOffset, Isolation, Position
 use tokio::time::timeout;
 
 use crate::error::without_advice;
+use crate::omissions;
 
 /// How long to wait for an answer that is not essential.
 pub const PATIENCE: Duration = Duration::from_secs(3);
@@ -94,7 +95,7 @@ impl<'a> Lookups<'a> {
         Lookups { admin, patience: None, gaps: Vec::new() }
     }
 
-    /// Lookups that fail are left out, and never an error. When none has ended for `patience`, so is the rest.
+    /// Lookups that fail are an omission, and never an error. When none has ended for `patience`, so is the rest.
     pub fn partial(admin: &'a Admin, patience: Duration) -> Lookups<'a> {
         Lookups { admin, patience: Some(patience), gaps: Vec::new() }
     }
@@ -178,6 +179,9 @@ impl<'a> Lookups<'a> {
                     break;
                 }
             }
+        }
+        if let Some(why) = &failure {
+            omissions::report(format!("some {what} could not be looked up: {why}"));
         }
         self.gaps.extend(failure.map(|why| (what, why)));
         Ok(found)

@@ -6,30 +6,51 @@
 use std::cell::RefCell;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
+use serde::Serialize;
+
 /// The most omissions that are kept for one result.
 const KEPT_MAX: usize = 100;
 const MORE: &str = "further omissions are not listed";
 
+/// One thing that a result lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Omission {
+    /// A name for programs, if the manual lists one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cause: Option<&'static str>,
+    pub text: String,
+}
+
 /// The distinct omissions of one result, in the order of their reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Omissions(Vec<String>);
+pub struct Omissions(Vec<Omission>);
 
 impl Omissions {
-    pub fn texts(&self) -> &[String] {
+    pub fn all(&self) -> &[Omission] {
         &self.0
+    }
+
+    pub fn texts(&self) -> Vec<&str> {
+        self.0.iter().map(|omission| omission.text.as_str()).collect()
     }
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns the text that was added, if any.
-    fn add(&mut self, text: String) -> Option<&str> {
-        if self.0.len() > KEPT_MAX || self.0.contains(&text) {
+    /// Reports omissions that [`collect`] has returned.
+    pub fn pass_on(self) {
+        self.0.into_iter().for_each(Omission::report);
+    }
+
+    /// Returns the omission that was added, if any.
+    fn add(&mut self, omission: Omission) -> Option<&Omission> {
+        if self.0.len() > KEPT_MAX || self.0.contains(&omission) {
             return None;
         }
-        self.0.push(if self.0.len() == KEPT_MAX { MORE.to_owned() } else { text });
-        self.0.last().map(String::as_str)
+        let is_last = self.0.len() == KEPT_MAX;
+        self.0.push(if is_last { Omission { cause: None, text: MORE.to_owned() } } else { omission });
+        self.0.last()
     }
 }
 
@@ -45,13 +66,19 @@ static LISTENER: OnceLock<fn(&str)> = OnceLock::new();
 ///
 /// The omission goes to the innermost [`collect`] of this task, or else to the process.
 pub fn report(text: impl Into<String>) {
-    let text = text.into();
-    if COLLECTED.try_with(|collected| _ = collected.borrow_mut().add(text.clone())).is_ok() {
-        return;
-    }
-    let added = OF_PROCESS.lock().unwrap_or_else(PoisonError::into_inner).add(text).map(str::to_owned);
-    if let Some((text, listener)) = added.zip(LISTENER.get()) {
-        listener(&text);
+    Omission { cause: None, text: text.into() }.report();
+}
+
+impl Omission {
+    /// See [`report`].
+    pub fn report(self) {
+        if COLLECTED.try_with(|collected| _ = collected.borrow_mut().add(self.clone())).is_ok() {
+            return;
+        }
+        let added = OF_PROCESS.lock().unwrap_or_else(PoisonError::into_inner).add(self).cloned();
+        if let Some((omission, listener)) = added.zip(LISTENER.get()) {
+            listener(&omission.text);
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Purging: deleting the records of a topic, and keeping the topic.
 
 use futures_util::{StreamExt, stream};
-use ottla_client_sdk::{Admin, Error, Resource, TopicPartition};
+use ottla_client_sdk::{Admin, Error, Operation, Resource, TopicPartition};
 
 /// The setting that keeps a topic from being deleted or purged.
 pub const PROTECTION: &str = "ottla.deletion.protection";
@@ -39,7 +39,19 @@ pub async fn is_protected(admin: &Admin, topic: &str) -> bool {
     setting(admin, topic, PROTECTION).await.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
+/// A user who may read a topic need not be authorized to see its settings. Simply trying would add a denial to the audit trail.
+pub async fn may_describe_settings(admin: &Admin, topic: &str) -> bool {
+    admin
+        .topic_authorized_operations(topic)
+        .await
+        .ok()
+        .is_none_or(|it| it.contains(&Operation::DescribeConfigs))
+}
+
 pub(crate) async fn setting(admin: &Admin, topic: &str, key: &str) -> Option<String> {
+    if !may_describe_settings(admin, topic).await {
+        return None;
+    }
     let entries = admin.describe_configs(&Resource::Topic(topic.to_owned())).await.ok()?;
     entries.into_iter().find(|entry| entry.key == key)?.value
 }

@@ -16,6 +16,8 @@ use crate::times::now_ms;
 /// What to say of a cluster that answers [`Error::Unsupported`].
 pub const NOT_REMEMBERED: &str =
     "this cluster does not record recent errors (Kafka and older releases of Ottla do not)";
+const OWN_ONLY: &str =
+    "other users' errors are not shown: that requires the Describe permission on the cluster";
 /// An error that last occurred longer ago may be mended. Clients ask for metadata this often by default.
 const RECENT_MS: i64 = 300_000;
 /// The most errors that are shown for a group or a topic.
@@ -24,7 +26,7 @@ const RELATED_MAX: usize = 20;
 /// Errors, the most recent first.
 pub struct Refusals<T> {
     pub entries: Vec<T>,
-    /// Why there may be more, in sentences.
+    /// Why there may be more, in sentences, besides the omissions that were reported.
     pub gaps: Vec<String>,
 }
 
@@ -36,7 +38,12 @@ pub async fn list(admin: &Admin, filter: &ErrorFilter) -> Result<Refusals<Rememb
     let mut report = admin.list_errors(filter).await?;
     // The errors are worth showing even if this fails.
     briefly(PATIENCE, crate::brokers::add_fenced(admin, &mut report.silent_brokers)).await;
-    Ok(Refusals { gaps: gaps(&report), entries: merged(report.entries) })
+    let is_own_only = std::mem::take(&mut report.is_own_only);
+    gaps(&report).into_iter().for_each(crate::omissions::report);
+    Ok(Refusals {
+        gaps: Vec::from_iter(is_own_only.then(|| OWN_ONLY.to_owned())),
+        entries: merged(report.entries),
+    })
 }
 
 /// Whether the code means that a permission is missing.
@@ -107,10 +114,7 @@ pub fn tried_principals(reason: &str) -> Option<&str> {
 pub fn gaps(report: &Report<RememberedError>) -> Vec<String> {
     let silent = report.silent_brokers.iter().map(|id| format!("the errors of broker {id} are unavailable"));
     let others = [
-        (
-            report.is_own_only,
-            "other users' errors are not shown: that requires the Describe permission on the cluster",
-        ),
+        (report.is_own_only, OWN_ONLY),
         (report.is_incomplete, "some errors are missing because a size limit was reached"),
     ];
     silent.chain(others.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned())).collect()

@@ -19,6 +19,7 @@ use ottla_admin::apply::{
     self, ApplyError, Execution, Mistake, Plan, PlannedStep, Purpose, Scope, Snapshot, Target, Wanted,
 };
 use ottla_admin::moves::{PARALLEL, Throttle, parse_throttle};
+use ottla_admin::omissions;
 use ottla_protocol::text::counted;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -107,11 +108,7 @@ pub async fn diff(args: DiffArgs, settings: &Settings, out: OutputWriter) -> Res
     // A reader that has left must not turn a difference into a success.
     let shown = show::plan(&plan, &snapshot.gaps, &mut session.out).and_then(|()| session.out.flush());
     session.out.close_on_error(shown);
-    Ok(if plan.steps.is_empty() && snapshot.gaps.is_empty() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::from(UNHEALTHY)
-    })
+    Ok(if plan.steps.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
 /// Runs `apply`.
@@ -161,7 +158,7 @@ pub async fn apply(args: ApplyArgs, settings: &Settings, out: OutputWriter) -> R
     }
     contents.wanted.sets_passwords = false;
     let is_settled = plan.steps.is_empty() || settles(&contents.wanted, &plan, &session).await;
-    Ok(if is_settled && snapshot.gaps.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
+    Ok(if is_settled { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
 /// Runs `export`.
@@ -184,12 +181,12 @@ pub async fn export(args: ExportArgs, settings: &Settings, mut out: OutputWriter
     let lacks: Vec<String> =
         snapshot.gaps.iter().map(|gap| gap.text.clone()).chain(lacks).chain(omitted).collect();
     for lack in &lacks {
-        remark(&format!("ottla: the export is incomplete: {lack}"));
+        omissions::report(lack);
         session.out.raw(format!("# Incomplete: {}\n", ottla_protocol::text::printable(lack)).as_bytes())?;
     }
     session.out.raw(exported.text.as_bytes())?;
     session.out.flush()?;
-    Ok(if lacks.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
+    Ok(ExitCode::SUCCESS)
 }
 
 impl FileArgs {

@@ -5,24 +5,24 @@ use std::process::ExitCode;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use ottla_admin::audit::{self, Event, Gap, KINDS, Query};
+use ottla_admin::audit::{self, Event, KINDS, Query};
 use ottla_admin::times::parse_time;
 use ottla_client_sdk::ErrorCode;
 use serde::Serialize;
 
 use crate::failure::NotFound;
-use crate::output::{Column, Highlight, OfKind, remark};
+use crate::output::{Column, Highlight};
 use crate::session::Session;
 
 /// Arguments of `audit`.
 #[derive(Debug, Args)]
 #[command(
     after_help = "The brokers must run with ottla.audit.topic.enable=true, and you need the Read permission on the topic \
-__ottla_audit. If events may be missing from the result, the reason is printed to standard error.
+__ottla_audit. Checking that no events are missing requires Describe and DescribeConfigs on the cluster; without them the exit code is 1.
 
 Examples:
   ottla audit --topic orders --event change
-  ottla audit --principal Group:ops --since 7d --all --output json"
+  ottla audit --principal Group:ops --since 7d --output json"
 )]
 pub struct AuditArgs {
     /// Only events of this user (alice, User:alice or a name before mapping), or of the members of a group (Group:ops)
@@ -47,9 +47,9 @@ pub struct AuditArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<i64>,
     /// Shows at most this many events, the newest ones
-    #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
-    limit: u32,
-    /// Shows all matching events
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
+    /// Shows all matching events, which is the default
     #[arg(long, conflicts_with = "limit")]
     all: bool,
 }
@@ -71,22 +71,18 @@ pub async fn run(args: AuditArgs, session: &mut Session) -> Result<ExitCode> {
         since_ms: args.since,
         until_ms: args.until,
         before: None,
-        count_max: (!args.all).then_some(args.limit as usize),
+        count_max: args.limit.filter(|_| !args.all).map(|limit| limit as usize),
     };
     if query.is_reversed() {
         bail!("--since must not be later than --until");
     }
-    let mut trail = audit::search(&session.client, &query, None).await.map_err(|error| {
+    let trail = audit::search(&session.client, &query, None).await.map_err(|error| {
         let meaning = audit::explain(&error);
         match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) => anyhow!(NotFound(meaning)),
             _ => anyhow!(error).context(meaning),
         }
     })?;
-    if trail.older.is_some() {
-        let text = format!("older events match, but the limit is {}: use --limit or --all", args.limit);
-        trail.gaps.push(Gap { cause: "limit", text });
-    }
     let columns = [
         Column::new("time_ms", "TIME").time(),
         Column::new("event", "EVENT"),
@@ -104,13 +100,6 @@ pub async fn run(args: AuditArgs, session: &mut Session) -> Result<ExitCode> {
     let row = |event| Row { kind: "event", event, summary: (!out.is_json()).then(|| summary(event)) };
     let rows: Vec<Row> = trail.events.iter().map(row).collect();
     out.rows(&columns, &rows, "no matching events")?;
-    out.flush()?;
-    for gap in &trail.gaps {
-        remark(&format!("ottla: the result is incomplete: {}", gap.text));
-        if out.is_json() {
-            out.json(&OfKind { kind: "incomplete", row: gap })?;
-        }
-    }
     Ok(ExitCode::SUCCESS)
 }
 

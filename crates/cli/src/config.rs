@@ -60,7 +60,7 @@ pub enum ConfigCommand {
         /// The settings; durations and sizes may have a unit, as in 7d or 1GiB
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = arguments::config)]
         settings: Vec<(String, String)>,
-        /// Does not ask for confirmation before a change that deletes records
+        /// Does not ask for confirmation before a change that deletes records, and accepts a new group whose id resembles another
         #[arg(short, long)]
         yes: bool,
     },
@@ -104,16 +104,7 @@ impl ResourceArgs {
     async fn resource(&self, session: &Session) -> Result<Resource> {
         match self.kind {
             ResourceKind::Topic => Ok(Resource::Topic(self.name.clone())),
-            ResourceKind::Group => {
-                if let Some(meant) = nearest_group(&session.admin(), &self.name).await {
-                    remark(&format!(
-                        "warning: group {} was not found{}",
-                        self.name,
-                        did_you_mean(Some(&meant))
-                    ));
-                }
-                Ok(Resource::Group(self.name.clone()))
-            }
+            ResourceKind::Group => Ok(Resource::Group(self.name.clone())),
             ResourceKind::Broker if ["all", "<default>"].contains(&self.name.as_str()) => {
                 Ok(Resource::Brokers)
             }
@@ -158,8 +149,12 @@ pub async fn run(command: ConfigCommand, session: &mut Session) -> Result<ExitCo
     match command {
         ConfigCommand::Describe { of, keys, all } => describe(&of, &keys, all, session).await?,
         ConfigCommand::Set { of, settings, yes } => {
+            let resource = of.resource(session).await?;
+            if !yes && let Some(doubt) = doubt_about_group(&resource, &session.admin()).await {
+                return Err(NotFound(format!("{doubt} To configure a new group, add --yes")).into());
+            }
             let changes = settings.into_iter().map(|(key, value)| (key, Some(value)));
-            alter(&of.resource(session).await?, changes.collect(), yes, session).await?;
+            alter(&resource, changes.collect(), yes, session).await?;
         }
         ConfigCommand::Unset { of, keys, yes } => {
             let resource = of.resource(session).await?;
@@ -170,8 +165,20 @@ pub async fn run(command: ConfigCommand, session: &mut Session) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
+/// A group may get settings before it exists. If it has none yet, and its id is close to that of another group, it is probably a typo.
+async fn doubt_about_group(resource: &Resource, admin: &Admin) -> Option<String> {
+    let Resource::Group(id) = resource else { return None };
+    let meant = nearest_group(admin, id).await?;
+    let entries = briefly(PATIENCE, admin.describe_configs(resource)).await.unwrap_or_default();
+    let is_new = entries.iter().all(|entry| !entry.is_set_here);
+    is_new.then(|| format!("group {id} does not exist{}", did_you_mean(Some(&meant))))
+}
+
 async fn describe(of: &ResourceArgs, keys: &[String], all: bool, session: &mut Session) -> Result<()> {
     let resource = of.resource(session).await?;
+    if let Some(doubt) = doubt_about_group(&resource, &session.admin()).await {
+        remark(&format!("warning: {doubt}"));
+    }
     let mut entries = session.admin().describe_configs(&resource).await?;
     entries.sort_by(|a, b| a.key.cmp(&b.key));
     check_keys(&resource, keys, &entries)?;

@@ -71,7 +71,7 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
     let mut checks = Vec::new();
     if let Some(first) = reached.first() {
         let offline = offline_gaps(&first.probe.admin()).await;
-        checks.extend(offline.into_iter().map(|gap| Step::Advertised.at(&first.address).skipped(gap)));
+        checks.extend(offline.into_iter().map(|gap| Step::Advertised.at(&first.address).unanswered(gap)));
         if let Some(topic) = &args.topic {
             checks.push(rights::of_topic(&options, first, topic, args.group.is_some()).await);
         }

@@ -23,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::failure::{Failures, is_broken_pipe, unreadable};
 use crate::options::{Color, OutputFormat};
-use crate::output::remark;
 use crate::platform;
 use crate::progress::Progress;
 use crate::settings::Settings;
@@ -157,9 +156,7 @@ fn files(args: FileArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
     printer.flush()?;
     // This ends the line of the progress.
     drop(printer);
-    for notice in notices {
-        remark(&format!("warning: {notice}"));
-    }
+    notices.iter().for_each(|notice| ottla_admin::omissions::report(notice.to_string()));
     failures.end()?;
     Ok(exit_code(is_whole))
 }
@@ -189,7 +186,11 @@ fn pasted(args: &HexArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
         (None, None) => HexInput::Requests,
     };
     let mut text = Vec::new();
-    io::stdin().take(HEX_TEXT_BYTES_MAX as u64).read_to_end(&mut text).context("standard input")?;
+    io::stdin().take(HEX_TEXT_BYTES_MAX as u64 + 1).read_to_end(&mut text).context("standard input")?;
+    anyhow::ensure!(
+        text.len() <= HEX_TEXT_BYTES_MAX,
+        "standard input has more than {HEX_TEXT_BYTES_MAX} bytes"
+    );
     let text = ottla_protocol::text::decode(&text)
         .context("standard input: expected hex digits, such as the output of `xxd FILE`")?;
     let bytes = hex::parse(&text)?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use ottla_admin::omissions;
 use ottla_admin::refusals::{self, Identity, NOT_REMEMBERED, Related, Tie};
 use ottla_admin::times::{now_ms, parse_time, time_text};
 use ottla_admin::units::duration_text;
@@ -24,7 +25,7 @@ const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 #[command(
     after_help = "Transient errors, such as NOT_LEADER_OR_FOLLOWER, are listed only if they persist. Seeing the errors of
-other users requires the Describe permission on the cluster. A broker's list is cleared when it restarts.
+other users requires the Describe permission on the cluster; without it, select your own with --principal. A broker's list is cleared when it restarts.
 
 Examples:
   ottla errors --since 10m
@@ -114,9 +115,17 @@ fn explain_absence(filter: &ErrorFilter, entries: &[RememberedError]) {
     }
 }
 
+/// Whether the filter asks only for the errors of the user who runs the command.
+fn is_own(filter: &ErrorFilter, session: &Session) -> bool {
+    let wanted = filter.user.as_deref().map(|user| user.strip_prefix("User:").unwrap_or(user));
+    wanted.is_some() && wanted == session.options.user()
+}
+
 async fn list(filter: &ErrorFilter, session: &mut Session) -> Result<()> {
     let listed = refusals::list(&session.admin(), filter).await?;
-    listed.gaps.iter().for_each(|gap| remark(&format!("ottla: {gap}")));
+    if !is_own(filter, session) {
+        listed.gaps.iter().for_each(omissions::report);
+    }
     explain_absence(filter, &listed.entries);
     // The most recent one ends up next to the prompt.
     let rows: Vec<ErrorRow> = listed.entries.iter().rev().map(|one| ErrorRow::of(one, None)).collect();
@@ -127,14 +136,16 @@ async fn list(filter: &ErrorFilter, session: &mut Session) -> Result<()> {
 /// Begins with what is remembered. Once the cluster has answered, it may be away for any time.
 async fn follow(filter: &ErrorFilter, since_ms: Option<i64>, session: &mut Session) -> Result<()> {
     let (admin, mut stop) = (session.admin(), pin!(stopped()));
-    let (mut shown, mut said) = (Shown::default(), BTreeSet::new());
+    let mut shown = Shown::default();
     let first = admin.list_errors(&since(filter, since_ms)).await?;
     explain_absence(filter, &first.entries);
     let mut answer = Ok(first);
     loop {
+        if let Ok(report) = &mut answer {
+            report.is_own_only &= !is_own(filter, session);
+        }
         let gaps = answer.as_ref().map_or_else(|error: &Error| vec![error.to_string()], refusals::gaps);
-        gaps.iter().filter(|gap| !said.contains(*gap)).for_each(|gap| remark(&format!("ottla: {gap}")));
-        said = gaps.into_iter().collect();
+        gaps.into_iter().for_each(omissions::report);
         if let Ok(report) = &answer {
             for one in shown.news(&report.entries) {
                 let row = ErrorRow::of(&one, None);
@@ -188,9 +199,6 @@ pub fn show_related(errors: &Related, out: &mut OutputWriter) -> Result<()> {
         table(&rows, "", out)?;
     }
     errors.gaps.iter().try_for_each(|gap| out.paragraph("", gap))?;
-    if out.is_json() {
-        errors.gaps.iter().for_each(|gap| remark(&format!("incomplete: {gap}")));
-    }
     if !rows.is_empty() || !errors.gaps.is_empty() {
         out.line("")?;
     }

@@ -162,7 +162,6 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
         .collect();
     let mut lookups = Lookups::partial(&admin, SILENCE_MAX);
     let listed = if with_lag { lag::of_groups(&mut lookups, &wanted).await? } else { BTreeMap::new() };
-    lag::report_gaps(&lookups);
     let survey =
         if listed.is_empty() { Survey::default() } else { Survey::of(&admin, &wanted, Some(&listed)).await };
     survey.gap.iter().for_each(omissions::report);

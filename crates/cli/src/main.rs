@@ -52,7 +52,10 @@ use std::io;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use futures_util::FutureExt as _;
+use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_client_sdk::Fault;
+use ottla_client_sdk::internals::avoid_cluster_denials;
 use ottla_protocol::text::printable;
 use tracing_subscriber::field::MakeExt as _;
 
@@ -150,14 +153,7 @@ fn run_with(options: Options, environment: &Environment, settings: &Settings) ->
 }
 
 async fn against_cluster(command: Command, session: &mut Session) -> Result<ExitCode> {
-    let needs_current_metadata = match &command {
-        // A diagnosis asks all brokers itself.
-        Command::Topic(args) => !matches!(args.command, topic::TopicCommand::Why { .. }),
-        other => matches!(other, Command::Config(_) | Command::User(_) | Command::Acl(_) | Command::Quota(_)),
-    };
-    if needs_current_metadata {
-        session.prefer_current_broker().await?;
-    }
+    prepare(&command, session).await?;
     match command {
         Command::Topic(args) => topic::run(args.command, session).await,
         Command::Produce(args) => produce::run(args, session).await,
@@ -194,6 +190,31 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
             unreachable!("done without a cluster")
         }
     }
+}
+
+/// Selects a broker with current metadata, and learns the user's permissions, for the commands that need either.
+async fn prepare(command: &Command, session: &Session) -> Result<()> {
+    use topic::TopicCommand::{Describe, List, Why};
+    let only_reads = match command {
+        // A diagnosis asks all brokers itself.
+        Command::Topic(args) if matches!(args.command, Why { .. }) => None,
+        Command::Topic(args) => Some(matches!(args.command, List { .. } | Describe { .. })),
+        Command::Config(args) => Some(matches!(args.command, config::ConfigCommand::Describe { .. })),
+        Command::User(args) => Some(matches!(args.command, user::UserCommand::List)),
+        Command::Acl(args) => Some(matches!(args.command, acl::AclCommand::List(_))),
+        Command::Quota(args) => {
+            Some(matches!(args.command, quota::QuotaCommand::List(_) | quota::QuotaCommand::Resolve { .. }))
+        }
+        _ => None,
+    };
+    if let Some(only_reads) = only_reads {
+        session.prefer_current_broker(only_reads).await?;
+    }
+    // These add details about the cluster to their result if the user may see them.
+    if matches!(command, Command::Topic(_) | Command::Group(_) | Command::Top(_) | Command::Cluster(_)) {
+        briefly(PATIENCE, avoid_cluster_denials(&session.client).map(Ok)).await;
+    }
+    Ok(())
 }
 
 /// Logs what `RUST_LOG` selects; by default errors, and misspelled keys of `--command-config`.

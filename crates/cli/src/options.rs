@@ -193,7 +193,7 @@ pub enum Command {
     #[command(
         after_help = "A broker resource limit (budget) that is nearly exhausted is a warning, and does not change the exit \
             code. Checking these limits, storage, links between nodes, stalled writes and the quorum's leader requires \
-            the Describe permission on the cluster. Without it, the result is marked as incomplete.
+            the Describe permission on the cluster. Without it, the result is `incomplete`, and the exit code is 1.
 
 Example:
   ottla health --bootstrap broker-1:9092"

@@ -1,28 +1,37 @@
 //! The end of every command: its omissions decide the exit code and the last lines of JSON.
 
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_admin::omissions;
-use serde_json::json;
+use ottla_admin::omissions::{self, Omissions};
 
 use crate::failure::UNHEALTHY;
 use crate::options::{Color, OutputFormat};
-use crate::output::{OutputWriter, remark};
+use crate::output::{OfKind, OutputWriter, remark};
 
 /// The `kind` of the JSON objects that say what a result lacks.
-pub const OMISSION_KIND: &str = "omission";
+pub const OMISSION_KIND: &str = "incomplete";
+
+/// Whether the command's own JSON already lists the omissions.
+static ARE_IN_OUTPUT: AtomicBool = AtomicBool::new(false);
 
 /// Prints each omission to standard error as soon as it is reported, since some commands never end.
 pub fn print_omissions() {
     omissions::listen(|text| remark(&format!("ottla: incomplete: {text}")));
 }
 
+/// The omissions so far, for a command whose JSON has its own place for them. No objects are appended then.
+pub fn take_omissions() -> Omissions {
+    ARE_IN_OUTPUT.store(true, Ordering::Relaxed);
+    omissions::of_process()
+}
+
 /// Appends the omissions to JSON output. The command's own writer must have been flushed.
 pub fn append_omissions(format: OutputFormat) {
     let mut out = OutputWriter::new(format, Color::Never);
-    if out.is_json() {
+    if out.is_json() && !ARE_IN_OUTPUT.load(Ordering::Relaxed) {
         let omissions = omissions::of_process();
-        let mut rows = omissions.texts().iter().map(|text| json!({"kind": OMISSION_KIND, "text": text}));
+        let mut rows = omissions.all().iter().map(|row| OfKind { kind: OMISSION_KIND, row });
         let written = rows.try_for_each(|row| out.json(&row)).and_then(|()| out.flush());
         out.close_on_error(written);
     }

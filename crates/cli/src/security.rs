@@ -13,7 +13,7 @@ use ottla_admin::error::{is_unreachable, without_advice};
 use ottla_client_sdk::{AclFilter, Admin, Error, ErrorCode, Resource};
 
 use crate::failure::UNHEALTHY;
-use crate::output::{Column, Highlight, remark};
+use crate::output::{Column, Highlight};
 use crate::session::Session;
 use findings::{Finding, Severity};
 
@@ -67,7 +67,7 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {}
         Err(error) => return Err(failure.unwrap_or(error).into()),
     }
-    found.extend_from_slice(&gaps);
+    found.extend(gaps);
     found.sort();
     // All brokers report the same coordinators.
     found.dedup();
@@ -87,10 +87,6 @@ pub async fn run(command: SecurityCommand, session: &mut Session) -> Result<Exit
         "no security problems were found in the settings that are visible to this user",
     )?;
     session.out.flush()?;
-    if !gaps.is_empty() {
-        let places: Vec<&str> = gaps.iter().map(|gap| gap.place.as_str()).collect();
-        remark(&format!("incomplete: {} could not be checked", places.join("; ")));
-    }
     if let Some(error) = failure {
         return Err(error.into());
     }

@@ -56,13 +56,14 @@ impl Session {
         })
     }
 
-    /// Makes the following requests go to a broker whose metadata is current. Warns if there is none.
+    /// Makes the following requests go to a broker whose metadata is current. If there is none, the result of a
+    /// command that `only_reads` is incomplete. A change needs no such check, since only the controller can confirm it.
     ///
     /// # Errors
     /// When no broker responds.
-    pub async fn prefer_current_broker(&self) -> Result<()> {
-        if prefer_current_broker(&self.client).await?.is_none() {
-            remark(&format!("warning: {UNCONFIRMED}"));
+    pub async fn prefer_current_broker(&self, only_reads: bool) -> Result<()> {
+        if prefer_current_broker(&self.client).await?.is_none() && only_reads {
+            ottla_admin::omissions::report(UNCONFIRMED);
         }
         Ok(())
     }

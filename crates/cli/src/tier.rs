@@ -112,8 +112,7 @@ pub async fn run(command: TierCommand, session: &mut Session) -> Result<ExitCode
 async fn verify(bucket: &TierBucket, selection: &Selection, session: &mut Session) -> Result<bool> {
     let partitions = partitions(&session.admin(), bucket, &selection.topic).await?;
     let found = pass(&partitions, selection.check(), Purpose::Verify, session).await?;
-    let (mut problems, gaps) = health::storage_problems(&session.admin()).await;
-    gaps.iter().for_each(|gap| remark(&format!("incomplete: {gap}")));
+    let mut problems = health::storage_problems(&session.admin()).await;
     problems.retain(|problem| problem.kind == broker_problem::BUCKET);
     health::problem_texts(&problems).iter().for_each(|text| remark(text));
     let is_sound = found.repairable.is_empty() && !found.has_lasting_flaw;

@@ -18,7 +18,7 @@ use ottla_client_sdk::Admin;
 
 use self::view::{Look, Selection, Sort, View};
 use crate::failure::Denied;
-use crate::output::{OfKind, OutputWriter, remark};
+use crate::output::{OfKind, OutputWriter};
 use crate::session::Session;
 use crate::settings;
 
@@ -98,15 +98,12 @@ async fn once(
     out: &mut OutputWriter,
 ) -> Result<()> {
     let looks = views.iter().map(|view| look_with_rates(admin, *view, selection, interval));
-    let mut remarks = Vec::new();
     for (index, (view, look)) in views.iter().zip(try_join_all(looks).await?).enumerate() {
         let look = match look {
             Some(look) => look,
             None if views.len() == 1 => return Err(no_clients()),
-            None => {
-                remarks.push(NO_CLIENTS.to_owned());
-                continue;
-            }
+            // Kafka has no such table.
+            None => continue,
         };
         let shown = &look.rows[..look.rows.len().min(selection.limit)];
         if out.is_json() {
@@ -121,14 +118,8 @@ async fn once(
             }
             look.stuck.iter().try_for_each(|sentence| out.line(sentence))?;
         }
-        for gap in look.coverage.gaps {
-            if !remarks.contains(&gap) {
-                remarks.push(gap);
-            }
-        }
+        look.omissions.pass_on();
     }
-    out.flush()?;
-    remarks.iter().for_each(|text| remark(&format!("ottla: {text}")));
     Ok(())
 }
 

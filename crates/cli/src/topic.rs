@@ -17,7 +17,7 @@ use ottla_admin::error::PlanError;
 use ottla_admin::health::Trouble;
 use ottla_admin::names::nearest;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
-use ottla_admin::purge::{PROTECTION, is_protected};
+use ottla_admin::purge::{PROTECTION, is_protected, may_describe_settings};
 use ottla_admin::tiers::{self, RemoteSizes};
 use ottla_admin::times::{ago, now_ms, time_text};
 use ottla_client_sdk::{
@@ -275,7 +275,6 @@ async fn list(
     let missing: Vec<_> = missing.map(|name| (name, nearest(name, all.clone()))).collect();
     let topics: Vec<&Topic> = topics.iter().filter(is_wanted).collect();
     let last_uses = if with_last_use { Some(activity::last_uses(&admin, &topics).await?) } else { None };
-    last_uses.iter().flat_map(|uses| &uses.coverage.gaps).for_each(|gap| remark(&format!("ottla: {gap}")));
     let rows: Vec<TopicRow> = topics
         .iter()
         .enumerate()
@@ -381,11 +380,10 @@ pub async fn bounds(admin: &Admin, topic: &Topic) -> Result<BTreeMap<i32, (i64, 
 
 /// The settings of the topic itself; none if the user is not authorized to see them.
 async fn settings(admin: &Admin, topic: &str) -> Result<Vec<String>, Error> {
-    let entries = match admin.describe_configs(&Resource::Topic(topic.to_owned())).await {
-        // A user who may read a topic need not be authorized to see its settings.
-        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
-        entries => entries?,
-    };
+    if !may_describe_settings(admin, topic).await {
+        return Ok(Vec::new());
+    }
+    let entries = admin.describe_configs(&Resource::Topic(topic.to_owned())).await?;
     let set = entries.into_iter().filter(|entry| entry.is_set_here);
     Ok(set.map(|entry| format!("{}={}", entry.key, entry.value.as_deref().unwrap_or("(secret)"))).collect())
 }
@@ -441,9 +439,8 @@ async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session
         describe(topic, &bounds.unwrap_or_default(), &sizes, &remote, &closed, session).await?;
     }
     if is_quorum_lost {
-        session.out.flush()?;
-        remark(
-            "ottla: no controller is available, so offsets and sizes are missing, and the listed leaders may be down: see `ottla health`",
+        ottla_admin::omissions::report(
+            "no controller is available, so offsets and sizes are missing, and the listed leaders may be down: see `ottla health`",
         );
     }
     failures.end()

@@ -339,12 +339,10 @@ async fn hanging(names: &[String], session: &mut Session) -> Result<ExitCode> {
         session.out.line(ABORT_WARNING)?;
     }
     if offline > 0 {
-        remark(&format!(
-            "ottla: {offline} without a leader could not be searched",
-            offline = counted(offline, "partition")
-        ));
+        let partitions = counted(offline, "partition");
+        ottla_admin::omissions::report(format!("{partitions} without a leader could not be searched"));
     }
-    Ok(if rows.is_empty() && offline == 0 { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
+    Ok(if rows.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
 async fn abort_hanging(

@@ -12,11 +12,11 @@ use ottla_admin::units::{bytes_text, compact_text, count_text, duration_text};
 
 use crate::chart::{self, Unit};
 use crate::curves::{self, Curves};
+use crate::format;
 use crate::listing::Listing;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::table::Table;
 use crate::visit::Visit;
-use crate::{errors, format};
 
 const REFRESH_SECONDS: u32 = 5;
 /// The times that the list can be for: the word in the address, the label, and the length. The first is the default.
@@ -111,7 +111,6 @@ fn table(visit: &Visit, Activity { mut rows, coverage }: Activity<ClientActivity
                 "“Per batch” is the average number of records in a produced batch. Only new connections and producer ids are counted. "
                 "“Throttled” is the share of time that the client was delayed by quotas."
             }
-            (errors::gaps(&coverage.gaps))
         }
     }
 }

@@ -39,6 +39,7 @@ async fn list(visit: Visit) -> Page {
 }
 
 fn table(visit: &Visit, listed: Refusals<RememberedError>) -> Markup {
+    listed.gaps.iter().for_each(ottla_admin::omissions::report);
     let mut listing = Listing::new(Table::new(visit, HEADERS), listed.entries, |one| {
         let (always, maybe) = refusals::identity(one);
         let texts: Vec<String> = always.into_iter().chain(maybe.into_iter().flatten()).collect();
@@ -50,7 +51,6 @@ fn table(visit: &Visit, listed: Refusals<RememberedError>) -> Markup {
         (listing.search("errors"))
         div.stack #errors data-live {
             (listing.results("errors", "The brokers have not reported any failed requests.", rows))
-            (gaps(&listed.gaps))
         }
     }
 }

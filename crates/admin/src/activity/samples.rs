@@ -64,7 +64,7 @@ impl Samples {
         self.last = Some(sample);
         self.steps.retain(|step| step.end_ms > now_ms.saturating_sub(millis(window)));
         let since_ms = self.steps.front().map_or(now_ms, |step| step.begin_ms);
-        Coverage { is_sampled: true, window_ms: now_ms - since_ms, since_ms, gaps: Vec::new() }
+        Coverage { is_sampled: true, window_ms: now_ms - since_ms, since_ms }
     }
 
     fn add_step(&mut self, last: &Sample, now: &Sample, length_ms_min: i64) {

@@ -38,8 +38,8 @@ fn a_topic_has_the_rates_of_the_window_and_its_last_use_of_the_hour() {
     assert_eq!(coverage, Coverage { window_ms: 60_000, ..Coverage::default() });
 }
 
-#[test]
-fn what_is_missing_is_said() {
+#[tokio::test]
+async fn what_is_missing_is_reported() {
     let history = History {
         since_ms: 70_000,
         silent_brokers: vec![2, 3],
@@ -47,11 +47,12 @@ fn what_is_missing_is_said() {
         is_own_only: true,
         ..history(Vec::new())
     };
+    let (clients, missing) = omissions::collect(async { remembered_clients(&history, MINUTE) }).await;
+    assert!(clients.coverage.window_ms < 60_000, "the time before a broker's start is left out");
     assert_eq!(
-        remembered_clients(&history, MINUTE).coverage.gaps,
+        missing.texts(),
         [
             "no history from brokers 2, 3, so the rates may be too low",
-            "a broker started 20s ago, so its earlier traffic is missing",
             "the least active entries are missing because the history reached a size limit",
             "other users' clients are not shown: that requires the Describe permission on the cluster",
         ]
@@ -61,7 +62,7 @@ fn what_is_missing_is_said() {
 #[test]
 fn the_rates_of_a_new_cluster_are_of_the_time_that_it_has_run() {
     let coverage = Coverage::of(&history(Vec::new()), HOUR);
-    assert_eq!((coverage.window_ms, coverage.per_second(180), coverage.gaps.len()), (90_000, Some(2.0), 0));
+    assert_eq!((coverage.window_ms, coverage.per_second(180)), (90_000, Some(2.0)));
 }
 
 /// Of a group that is now `lag` behind in one partition.

@@ -424,7 +424,12 @@ impl<'a> Reader<'a> {
         if self.wanted.sets_passwords || options.user() == Some("ANONYMOUS") {
             return Ok(());
         }
-        for mechanism in ScramMechanism::ALL {
+        // The broker would record a login with another mechanism as an error.
+        let offered =
+            options.clone().without_login().probe(&options.addresses()?[0]).await?.mechanisms().await;
+        for mechanism in
+            ScramMechanism::ALL.into_iter().filter(|it| offered.iter().any(|name| name == it.name()))
+        {
             let logins = self.wanted.users.iter().filter_map(|(name, user)| {
                 let state = users
                     .get(name)

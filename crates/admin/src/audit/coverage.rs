@@ -6,31 +6,32 @@ use futures_util::future::join_all;
 use ottla_client_sdk::{Admin, BudgetUsage, Operation, Resource};
 use tokio::time::{Instant, sleep};
 
-use super::{Gap, SETTING};
+use super::{SETTING, gap};
 use crate::brokers::{offline_gaps, silent_gaps};
 use crate::lookups::{PATIENCE, briefly, checked};
+use crate::omissions::Omission;
 
 /// How long a search waits for the events that brokers have not written yet.
 const QUEUE_WAIT_MAX: Duration = Duration::from_secs(3);
 
-pub(super) async fn gaps(admin: &Admin) -> Vec<Gap> {
+pub(super) async fn gaps(admin: &Admin) -> Vec<Omission> {
     // Simply trying would add a denial to the trail with each search.
     let allowed = match checked("the brokers", PATIENCE, admin.cluster_authorized_operations()).await {
         Ok(allowed) => allowed,
-        Err(gap) => return vec![unchecked(gap)],
+        Err(why) => return vec![unchecked(why)],
     };
     let (delayed, disabled, offline) =
         tokio::join!(delayed(admin, &allowed), disabled(admin, &allowed), offline_gaps(admin));
-    let found = [delayed, disabled].into_iter().flat_map(|it| it.unwrap_or_else(|gap| vec![unchecked(gap)]));
+    let found = [delayed, disabled].into_iter().flat_map(|it| it.unwrap_or_else(|why| vec![unchecked(why)]));
     found.chain(offline.into_iter().map(unchecked)).collect()
 }
 
-fn unchecked(text: String) -> Gap {
-    Gap { cause: "unchecked", text }
+fn unchecked(text: String) -> Omission {
+    gap("unchecked", text)
 }
 
 /// Waits briefly until the queue of each online broker has been empty once, and names the other brokers.
-async fn delayed(admin: &Admin, allowed: &[Operation]) -> Result<Vec<Gap>, String> {
+async fn delayed(admin: &Admin, allowed: &[Operation]) -> Result<Vec<Omission>, String> {
     if !allowed.contains(&Operation::Describe) {
         return Err("checking for delayed events requires the Describe permission on the cluster".to_owned());
     }
@@ -42,10 +43,10 @@ async fn delayed(admin: &Admin, allowed: &[Operation]) -> Result<Vec<Gap>, Strin
         let Some((still, unknown)) = briefly(2 * PATIENCE, ask()).await else { break };
         delayed.retain(|broker| still.contains(broker) || unknown.contains(broker));
     }
-    let mut gaps: Vec<Gap> = silent_gaps(&silent).into_iter().map(unchecked).collect();
+    let mut gaps: Vec<Omission> = silent_gaps(&silent).into_iter().map(unchecked).collect();
     if !delayed.is_empty() {
         let text = format!("the latest events of {} are still waiting to be written", names(&delayed));
-        gaps.push(Gap { cause: "delayed", text });
+        gaps.push(gap("delayed", text));
     }
     Ok(gaps)
 }
@@ -55,7 +56,7 @@ fn with_events(budgets: &[BudgetUsage]) -> Vec<i32> {
 }
 
 /// Names the online brokers that do not write to the topic.
-async fn disabled(admin: &Admin, allowed: &[Operation]) -> Result<Vec<Gap>, String> {
+async fn disabled(admin: &Admin, allowed: &[Operation]) -> Result<Vec<Omission>, String> {
     if !allowed.contains(&Operation::DescribeConfigs) {
         return Err(format!("checking {SETTING} requires the DescribeConfigs permission on the cluster"));
     }
@@ -66,13 +67,13 @@ async fn disabled(admin: &Admin, allowed: &[Operation]) -> Result<Vec<Gap>, Stri
         match answer {
             Ok(true) => {}
             Ok(false) => disabled.push(broker.id),
-            Err(gap) => gaps.push(unchecked(gap)),
+            Err(why) => gaps.push(unchecked(why)),
         }
     }
     if !disabled.is_empty() {
         let brokers = names(&disabled);
         let text = format!("new events of {brokers} are not recorded, because {SETTING} is not true there");
-        gaps.push(Gap { cause: "disabled", text });
+        gaps.push(gap("disabled", text));
     }
     Ok(gaps)
 }

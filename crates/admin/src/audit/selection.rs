@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::event::name_of_type;
-use super::{Event, Gap, Trail};
+use super::{Event, Trail, gap};
+use crate::omissions::Omission;
 use crate::times::time_text;
 
 /// Beyond this many reports of missing events, one that was written twice is counted twice.
@@ -126,7 +127,8 @@ impl<'a> Selection<'a> {
         self.events.keys().next().filter(|_| self.is_cut)
     }
 
-    pub fn finish(self) -> Trail {
+    /// Also returns the reasons why matching events may be missing.
+    pub fn finish(self) -> (Trail, Vec<Omission>) {
         let unreadable = self.unreadable.map(|(count, offset)| match count {
             1 => format!("the record at offset {offset} is not a readable audit event"),
             _ => format!("{count} records are not readable audit events, for example at offset {offset}"),
@@ -145,11 +147,11 @@ impl<'a> Selection<'a> {
             ("unreadable", unreadable),
             ("expired", self.has_expired.then(|| "older events have been deleted".to_owned())),
         ];
-        let gaps = gaps.into_iter().filter_map(|(cause, text)| Some(Gap { cause, text: text? })).collect();
+        let gaps = gaps.into_iter().filter_map(|(cause, text)| Some(gap(cause, text?))).collect();
         let older = self.cutoff().cloned();
         let mut events: Vec<Event> = self.events.into_values().collect();
         events.sort_by_key(|event| (event.time_ms, event.offset));
-        Trail { events, older, gaps }
+        (Trail { events, older }, gaps)
     }
 }
 
@@ -197,6 +199,10 @@ mod tests {
     use super::*;
 
     fn select(query: Query, records: &[Value]) -> Trail {
+        select_with_gaps(query, records).0
+    }
+
+    fn select_with_gaps(query: Query, records: &[Value]) -> (Trail, Vec<Omission>) {
         let mut selection = Selection::new(&query);
         for (offset, record) in (0..).zip(records) {
             selection.add(offset, Some(record.to_string().as_bytes()));
@@ -273,7 +279,7 @@ mod tests {
             let (principal, kinds) = (Some("alice".to_owned()), vec![kind.to_owned()]);
             let query =
                 Query { since_ms: Some(since), until_ms: Some(until), principal, kinds, ..Query::default() };
-            let gaps: String = select(query, &records).gaps.iter().map(|gap| &gap.text[..8]).collect();
+            let gaps: String = select_with_gaps(query, &records).1.iter().map(|gap| &gap.text[..8]).collect();
             assert_eq!(gaps, expected, "{since} to {until}");
         }
     }
@@ -288,8 +294,9 @@ mod tests {
             [("Group:ops", &["lost", "groups"][..]), ("Group:dev", &["lost"]), ("bob", &["lost"])]
         {
             let gaps =
-                select(Query { principal: Some(wanted.to_owned()), ..Query::default() }, &records).gaps;
-            assert_eq!(gaps.iter().map(|gap| gap.cause).collect::<Vec<_>>(), causes, "{wanted}");
+                select_with_gaps(Query { principal: Some(wanted.to_owned()), ..Query::default() }, &records)
+                    .1;
+            assert_eq!(gaps.iter().filter_map(|gap| gap.cause).collect::<Vec<_>>(), causes, "{wanted}");
             assert!(gaps[0].text.starts_with("at least 1 event "));
         }
     }
@@ -298,8 +305,8 @@ mod tests {
     fn unknown_kinds_and_fields_are_accepted_and_other_records_are_reported() {
         let records =
             [json!({"id": "a", "time_ms": 1, "event": "new", "more": [1]}), json!("text"), json!({})];
-        let trail = select(Query::default(), &records);
+        let (trail, gaps) = select_with_gaps(Query::default(), &records);
         assert_eq!(ids(&trail), "a");
-        assert_eq!(trail.gaps[0].text, "2 records are not readable audit events, for example at offset 1");
+        assert_eq!(gaps[0].text, "2 records are not readable audit events, for example at offset 1");
     }
 }

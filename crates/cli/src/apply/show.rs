@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::export::with_unit;
+use crate::outcome::take_omissions;
 use crate::output::OutputWriter;
 use crate::{acl, quota};
 
@@ -176,8 +177,12 @@ pub(super) fn plan(plan: &Plan, gaps: &[Gap], out: &mut OutputWriter) -> io::Res
     for note in &plan.notes {
         out.done(&json!({"kind": "note", "text": note}), &format!("note: {note}"))?;
     }
-    for Gap { text, .. } in gaps {
-        out.done(&json!({"kind": "gap", "text": text}), &format!("incomplete: {text}"))?;
+    gaps.iter().for_each(|gap| ottla_admin::omissions::report(&gap.text));
+    if out.is_json() {
+        take_omissions()
+            .texts()
+            .iter()
+            .try_for_each(|text| out.json(&json!({"kind": "gap", "text": text})))?;
     }
     let [create, change, delete] = counts;
     let destructive = plan.steps.iter().filter(|step| step.is_destructive).count();

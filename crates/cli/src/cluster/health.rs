@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_admin::brokers;
 use ottla_admin::health::{self, Health, Survey, Trouble, Troubled};
 use ottla_admin::lookups::{PATIENCE, checked};
 use ottla_admin::reach::{Reach, UnreachableBroker};
+use ottla_admin::{brokers, omissions};
 use ottla_client_sdk::internals::counted;
 use ottla_client_sdk::{BudgetUsage, LogDirectory, StorageProblem, Topic};
 use serde::Serialize;
@@ -16,6 +16,7 @@ use serde_json::json;
 
 use super::{CONTROLLER_WAIT_MAX, code, name_of};
 use crate::failure::DOCTOR_HINT;
+use crate::outcome::take_omissions;
 use crate::output::{Column, Highlight, remark};
 use crate::session::Session;
 
@@ -83,6 +84,7 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
         true => checked("the log directories", PATIENCE, session.admin().describe_log_directories()).await,
         false => Err("the log directories could not be checked: a broker is unreachable".to_owned()),
     });
+    survey.incomplete.iter().for_each(omissions::report);
     let rows: Vec<_> = troubled.iter().filter_map(UnhealthyPartition::of).collect();
     let columns = [
         Column::new("topic", "TOPIC"),
@@ -104,7 +106,7 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     } else if !survey.broken_links.is_empty() {
         "in sync, but a link between nodes is broken"
     } else if !survey.incomplete.is_empty() {
-        "healthy, but the check is incomplete"
+        "in sync, but the check is incomplete"
     } else {
         "healthy"
     };
@@ -140,7 +142,6 @@ fn remark_on_survey(survey: &Survey, links_in_line_max: usize) {
         remark(&format!("warning: {warning}"));
     }
     health::problem_texts(&survey.storage_problems).iter().for_each(|text| remark(text));
-    survey.incomplete.iter().for_each(|reason| remark(&format!("incomplete: {reason}")));
 }
 
 /// The parts of the line of `ottla health` on blocked writes and broken links. Only Ottla reports refusals,
@@ -195,10 +196,12 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
     let (controller, offline) = (health.controller, health.count(Trouble::NoLeader));
     let under_min_isr = health.count(Trouble::UnderMinIsr);
     let under_replicated = under_min_isr + health.count(Trouble::UnderReplicated);
-    let is_healthy = health.is_healthy() && unreachable.is_empty();
-    let word = match (is_healthy, survey.incomplete.is_empty()) {
+    survey.incomplete.iter().for_each(omissions::report);
+    let (has_no_problem, omissions) = (health.is_healthy() && unreachable.is_empty(), take_omissions());
+    let is_healthy = has_no_problem && omissions.is_empty();
+    let word = match (has_no_problem, is_healthy) {
         (true, true) => "healthy",
-        (true, false) => "healthy (incomplete)",
+        (true, false) => "incomplete",
         (false, _) => "unhealthy",
     };
     let brokers = survey.cluster.brokers.len() - survey.unresponsive_brokers.len();
@@ -238,7 +241,7 @@ pub async fn in_one_line(session: &mut Session) -> Result<ExitCode> {
         "unreachable_coordinators": survey.unreachable_coordinators,
         "unresponsive_brokers": survey.unresponsive_brokers,
         "blocked_writes": survey.blocked_writes,
-        "incomplete": survey.incomplete,
+        "incomplete": omissions.texts(),
     });
     let names: BTreeSet<&str> =
         survey.nearly_full_budgets.iter().map(|budget| budget.name.as_str()).collect();

@@ -39,8 +39,9 @@ fn unanswered(broker: &Broker, error: &Error) -> Option<Check> {
         return Some(step.skipped("checking tiered storage requires the Describe permission on the cluster"));
     }
     let text = format!("the tiered storage of broker {} could not be checked", broker.id);
-    let check = Check { broker: Some(broker.id), ..step }.skipped(text).evidence(without_advice(error));
-    (!matches!(error, Error::Unsupported { .. })).then_some(check)
+    let check = Check { broker: Some(broker.id), ..step };
+    (!matches!(error, Error::Unsupported { .. }))
+        .then(|| check.unanswered(text).evidence(without_advice(error)))
 }
 
 fn judge(broker: &Broker, storage: RemoteStorage) -> Option<Check> {

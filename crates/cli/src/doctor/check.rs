@@ -114,6 +114,13 @@ impl Check {
         Check { status: Status::Skipped, text: reason.into(), ..self }
     }
 
+    /// A step that was skipped because a node did not respond, which makes the result incomplete.
+    pub fn unanswered(self, reason: impl Into<String>) -> Check {
+        let check = self.skipped(reason);
+        ottla_admin::omissions::report(&check.text);
+        check
+    }
+
     pub fn evidence(mut self, evidence: impl ToString) -> Check {
         self.evidence.push(evidence.to_string());
         self

@@ -23,7 +23,7 @@ pub async fn check(reached: &Reached) -> Check {
             return step.skipped("comparing clocks requires the Describe permission on the cluster");
         }
         Err(error) => {
-            return step.skipped("the controller is not responding").evidence(without_advice(&error));
+            return step.unanswered("the controller is not responding").evidence(without_advice(&error));
         }
     };
     if Duration::from_millis(clock.ahead_ms.unsigned_abs()) <= SKEW_MAX {

@@ -1,16 +1,21 @@
 //! Notes on what `ottla security check` could not check.
 
 use ottla_admin::lookups::{PATIENCE, briefly, checked};
+use ottla_admin::omissions;
 use ottla_client_sdk::{Admin, Broker};
 
 use super::findings::{Finding, Severity};
 
 pub fn broker(id: i32, why: &str) -> Finding {
-    note(&format!("broker {id}"), why, "run the check again when the broker is available")
+    omitted(&format!("broker {id}"), why, "run the check again when the broker is available")
 }
 
 pub fn acls() -> Finding {
-    note("access control", "the cluster does not list its ACLs", "review them with the cluster's own tools")
+    omitted(
+        "access control",
+        "the cluster does not list its ACLs",
+        "review them with the cluster's own tools",
+    )
 }
 
 /// The nodes other than the `online` brokers.
@@ -22,7 +27,7 @@ pub async fn nodes(admin: &Admin, online: &[Broker]) -> Vec<Finding> {
     let (mut notes, mut brokers) = (Vec::new(), Vec::from_iter(online.iter().map(|it| it.id)));
     if fenced.is_none() {
         let advice = "make sure that `ottla cluster brokers` lists all of your brokers as online";
-        notes.push(note("offline brokers", "the cluster did not report whether there are any", advice));
+        notes.push(omitted("offline brokers", "the cluster did not report whether there are any", advice));
     }
     for Broker { id, .. } in fenced.unwrap_or_default() {
         if !brokers.contains(&id) {
@@ -37,9 +42,15 @@ pub async fn nodes(admin: &Admin, online: &[Broker]) -> Vec<Finding> {
             let why = "only the protocol by which brokers connect to it is known";
             notes.extend(separate.map(|voter| note(&format!("coordinator {}", voter.id), why, advice)));
         }
-        Err(why) => notes.push(note("coordinators", &why, advice)),
+        Err(why) => notes.push(omitted("coordinators", &why, advice)),
     }
     notes
+}
+
+/// A note on something that the check covers in a healthy cluster.
+fn omitted(place: &str, why: &str, advice: &str) -> Finding {
+    omissions::report(format!("{place} could not be checked: {why}"));
+    note(place, why, advice)
 }
 
 fn note(place: &str, why: &str, advice: &str) -> Finding {

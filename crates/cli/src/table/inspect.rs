@@ -89,6 +89,12 @@ pub async fn verify(target: &TargetArgs, values: &ValueArgs, session: &mut Sessi
         let result = ottla_table::verify::verify(&target.tables, &decoding, topic).await;
         is_success &= result.is_success();
         session.out.done(&result, &summary(&result))?;
+        if let count @ 1.. = result.counts.undecodable {
+            let (rows, topic) = (counted(count, "row"), &result.topic);
+            ottla_admin::omissions::report(format!(
+                "{rows} of {topic} could not be compared: the record cannot be decoded"
+            ));
+        }
         for line in result.error.iter().chain(&result.counts.examples).chain(&result.notes) {
             session.out.line(&format!("  {line}"))?;
         }

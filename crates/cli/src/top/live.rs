@@ -120,8 +120,9 @@ impl Section {
 
     /// What stands under the table.
     fn remarks(&self) -> Vec<String> {
-        let all = self.look().into_iter().flat_map(|look| look.coverage.gaps.iter().chain(&look.stuck));
-        let mut remarks: Vec<String> = all.cloned().collect();
+        let Some(look) = self.look() else { return Vec::new() };
+        let missing = look.omissions.texts().into_iter().map(str::to_owned);
+        let mut remarks: Vec<String> = missing.chain(look.stuck.iter().cloned()).collect();
         if remarks.len() > REMARKS_MAX {
             let rest = remarks.split_off(REMARKS_MAX - 1).len();
             remarks.push(format!("and {rest} more, which --once shows"));
@@ -182,6 +183,8 @@ mod tests {
     use ottla_admin::activity::Coverage;
     use serde_json::json;
 
+    use ottla_admin::omissions::Omissions;
+
     use super::*;
     use crate::options::{Color, OutputFormat};
     use crate::top::view::Sort;
@@ -189,7 +192,13 @@ mod tests {
     fn section(view: View, count: usize, at: Instant) -> RefCell<Section> {
         let rows = (0..count).map(|n| json!({view.kind(): format!("n{n}"), "bytes_in_per_second": 2048}));
         let coverage = Coverage { is_sampled: true, window_ms: 2000, ..Coverage::default() };
-        let look = Look { rows: rows.collect(), sort: Sort::Rate, coverage, stuck: Vec::new() };
+        let look = Look {
+            rows: rows.collect(),
+            sort: Sort::Rate,
+            coverage,
+            stuck: Vec::new(),
+            omissions: Omissions::default(),
+        };
         RefCell::new(Section { view, last: Some((at, Some(look))), asked: None, failure: None })
     }
 

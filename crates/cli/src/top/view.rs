@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::ValueEnum;
 use ottla_admin::activity::{self, Activity, Coverage, GroupActivity, Samples};
+use ottla_admin::omissions::{self, Omissions};
 use ottla_admin::times::ago;
 use ottla_admin::units::{bytes_text, compact_text, duration_text};
 use ottla_client_sdk::Admin;
@@ -96,6 +97,7 @@ pub struct Look {
     pub coverage: Coverage,
     /// A sentence for each group that is stuck.
     pub stuck: Vec<String>,
+    pub omissions: Omissions,
 }
 
 impl Look {
@@ -110,7 +112,7 @@ impl Look {
             (false, _) => format!("over the last {window}"),
         };
         let part = if shown < count { format!(", {shown} of {count}") } else { String::new() };
-        let gap = if self.coverage.gaps.is_empty() { "" } else { " (incomplete)" };
+        let gap = if self.omissions.is_empty() { "" } else { " (incomplete)" };
         format!("{kind}s by {}{part}, {rates}{gap}", self.sort.name())
     }
 }
@@ -123,7 +125,6 @@ struct Row<'a, T> {
     window_ms: i64,
     known_since_ms: i64,
     is_sampled: bool,
-    is_complete: bool,
 }
 
 impl View {
@@ -155,6 +156,14 @@ impl View {
         selection: &Selection,
         samples: &mut Samples,
     ) -> Result<Option<Look>> {
+        let (look, omissions) = omissions::collect(self.rows(admin, selection, samples)).await;
+        Ok(look?.map(|mut look| {
+            look.rows.iter_mut().for_each(|row| row["is_complete"] = omissions.is_empty().into());
+            Look { omissions, ..look }
+        }))
+    }
+
+    async fn rows(self, admin: &Admin, selection: &Selection, samples: &mut Samples) -> Result<Option<Look>> {
         let sort = selection.sort.filter(|sort| self.sorts().contains(sort)).unwrap_or(self.sorts()[0]);
         match self {
             View::Topics => {
@@ -237,11 +246,10 @@ fn sorted<T: Serialize>(Activity { rows, coverage }: Activity<T>, sort: Sort) ->
         window_ms: coverage.window_ms,
         known_since_ms: coverage.since_ms,
         is_sampled: coverage.is_sampled,
-        is_complete: coverage.gaps.is_empty(),
     });
     let mut rows = rows.map(serde_json::to_value).collect::<Result<Vec<Value>, _>>()?;
     sort.apply(&mut rows);
-    Ok(Look { rows, sort, coverage, stuck: Vec::new() })
+    Ok(Look { rows, sort, coverage, stuck: Vec::new(), omissions: Omissions::default() })
 }
 
 fn marked(groups: Activity<GroupActivity>, sort: Sort) -> Result<Look> {

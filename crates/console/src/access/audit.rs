@@ -11,7 +11,6 @@ use super::text_field;
 use crate::format;
 use crate::page::{self, Failure, Page, Section, Tone};
 use crate::visit::{Fields, Visit};
-use crate::why::with_code;
 
 const EVENTS_PER_PAGE: usize = 50;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
@@ -80,9 +79,6 @@ async fn results(visit: &Visit) -> Result<Markup, Failure> {
     };
     let headers = ["Time", "Event", "Principal", "Client", "Resources", "Result"];
     Ok(html! {
-        @for gap in &trail.gaps {
-            (page::notice(Tone::Warn, html! { strong { "The result is incomplete: " } (with_code(&gap.text)) "." }))
-        }
         @if trail.events.is_empty() {
             (page::card("", page::empty("No matching events", "")))
         } @else {

@@ -91,21 +91,30 @@ fn the_audit_trail_shows_who_deleted_a_topic() {
     assert_eq!(json!(changes(&["--until", &time(created)])), json!([created]));
     // With this limit, the search reads several windows before it finds the event.
     assert_eq!(rows(broker, &words("audit --topic other -n 1"))[0]["api"], "CreateTopics");
-    let newest = changes(&["-n", "1"]);
-    assert_eq!(&newest[0], deleted);
-    assert_eq!([&newest[1]["kind"], &newest[1]["cause"]], ["incomplete", "limit"]);
+    assert_eq!(json!(changes(&["-n", "1"])), json!([deleted]));
+    let names = Vec::from_iter((0..120).map(|number| format!("many-{number}")));
+    said(broker, &words(&format!("topic create --partitions 1 {}", names.join(" "))));
+    assert_eq!(rows(broker, &words("audit --topic many-* --event change")).len(), names.len());
 
     assert!(audited.as_member("audit", 5).contains("requires the Read permission on topic __ottla_audit"));
     audited.allow_group("read --topic __ottla_audit");
-    assert!(audited.as_member("audit --all", 0).contains("requires the DescribeConfigs permission"));
+    assert!(audited.as_member("audit --all", 1).contains("requires the DescribeConfigs permission"));
     assert!(rows(broker, &words("errors --api DescribeConfigs")).is_empty(), "a search causes no denials");
     audited.allow_group("all --cluster");
     assert_eq!(audited.as_member("audit --all", 0), "");
     audited.as_member("audit --since 1h --until 2h", 2);
     said(broker, &words("config set topic __ottla_audit ottla.deletion.protection=false"));
-    assert_eq!(changes(&["--principal", "nobody"])[0]["cause"], "unprotected");
+    let first_cause = || {
+        let output = run(broker, &words("audit --principal nobody --output json"));
+        assert_eq!(output.status.code(), Some(1));
+        let row: Value =
+            serde_json::from_str(text(&output.stdout).lines().next().expect("a row")).expect("JSON");
+        assert_eq!(row["kind"], "incomplete");
+        row["cause"].clone()
+    };
+    assert_eq!(first_cause(), "unprotected");
     said(broker, &words("config set topic __ottla_audit max.message.bytes=1"));
-    assert_eq!(changes(&["--principal", "nobody"])[0]["cause"], "delayed");
+    assert_eq!(first_cause(), "delayed");
     let check = text(&run(broker, &["security", "check"]).stdout);
     assert!(!check.contains("audit") && !check.contains("Group:"), "{check}");
 }

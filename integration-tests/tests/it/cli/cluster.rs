@@ -295,9 +295,15 @@ fn checks_name_the_nodes_that_they_could_not_check() {
     let offline = "broker 3 could not be checked: it is offline";
     for (line, code, expected) in [
         ("cluster health", 1, offline),
-        ("doctor", 0, offline),
-        ("audit", 0, offline),
-        ("security check", 1, "incomplete: broker 3; coordinator "),
+        ("doctor", 1, offline),
+        ("audit", 1, offline),
+        (
+            "errors --output json",
+            1,
+            r#"{"kind":"incomplete","text":"the errors of broker 3 are unavailable"}"#,
+        ),
+        ("top topics", 1, "no history from broker 3"),
+        ("security check", 1, "incomplete: broker 3 could not be checked"),
         ("topic why __ottla_audit --output json", 1, "the errors of broker 3 are unavailable"),
     ] {
         wait_until(TIMEOUT, line, || {

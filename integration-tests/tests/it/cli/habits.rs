@@ -208,9 +208,12 @@ fn health_is_incomplete_without_the_permission_to_describe_the_cluster() {
     for line in ["health", "cluster health"] {
         let health = run(&broker, &words(line));
         let (result, reason) = (text(&health.stdout), text(&health.stderr));
-        assert!(health.status.success() && result.contains("incomplete"), "{result}");
+        assert!(health.status.code() == Some(1) && result.contains("incomplete"), "{result}");
         assert!(reason.contains("Describe permission on the cluster"), "{reason}");
     }
+    let row: serde_json::Value =
+        serde_json::from_slice(&run(&broker, &words("health --output json")).stdout).expect("one object");
+    assert_eq!((&row["is_healthy"], row["incomplete"].as_array().map(Vec::len)), (&json!(false), Some(1)));
     let why = text(&run(&broker, &words("topic why t --output json")).stderr);
     assert!(why.contains("incomplete: some checks require the Describe permission"), "{why}");
 }

@@ -13,7 +13,7 @@ const PARTITIONS: i32 = 32;
 const BATCHES: usize = 3;
 
 #[test]
-fn dump_warns_until_the_journal_of_a_killed_broker_is_replayed() {
+fn a_dump_is_incomplete_until_the_journal_of_a_killed_broker_is_replayed() {
     let mut broker = Broker::start_default();
     let mut connection = Connection::open(broker.address());
     let topic = connection.create_topic("t", PARTITIONS, &[("retention.ms", "-1")]);
@@ -39,8 +39,8 @@ fn dump_warns_until_the_journal_of_a_killed_broker_is_replayed() {
         (output.status.code(), text(&output.stdout).lines().count(), text(&output.stderr))
     };
 
-    let (code, records, warning) = dump(&broker);
-    assert_eq!((code, records), (Some(if segment.exists() { 0 } else { 2 }), size() / batch.len()));
+    let (code, lines, warning) = dump(&broker);
+    assert_eq!((code, lines), (Some(if segment.exists() { 1 } else { 2 }), size() / batch.len() + 1));
     let missing = format!("the journal has {} more bytes", BATCHES * batch.len() - size());
     assert!(warning.contains(&missing) && warning.contains("start and stop the broker"), "{warning}");
     broker.start();

@@ -86,6 +86,10 @@ fn a_misspelled_name_gets_the_nearest_one_that_the_user_may_see() {
     assert!(errors(&open, "consume shop.order", 3).contains("did you mean shop.orders?"));
     assert!(errors(&open, "group why analitics", 3).contains("did you mean analytics?"));
     assert!(errors(&open, "config describe group analitics", 0).contains("did you mean analytics?"));
+    let mistyped = "config set group analitics share.auto.offset.reset=earliest";
+    assert!(errors(&open, mistyped, 3).contains("did you mean analytics?"));
+    errors(&open, &mistyped.replace("analitics", "analytics2 --yes"), 0);
+    errors(&open, &mistyped.replace("analitics", "analytics2"), 0);
     assert!(!errors(&open, "config describe group analytics", 0).contains("did you mean"));
     let both = errors(&open, "topic describe shop.ordres shop.refund", 3);
     assert!(
