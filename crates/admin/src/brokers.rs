@@ -102,7 +102,7 @@ pub async fn offline_gaps(admin: &Admin) -> Vec<String> {
     }
 }
 
-pub fn offline_gap(broker: &Broker) -> String {
+fn offline_gap(broker: &Broker) -> String {
     format!("broker {} could not be checked: it is offline", broker.id)
 }
 

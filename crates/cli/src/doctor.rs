@@ -86,7 +86,7 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
         }
         checks.extend(registry::of_broker(first, limit).await);
         let answering = first.cluster.brokers.iter().filter(|broker| !report.has_failed_at(broker.id));
-        checks.extend(bucket::check(&options, &Vec::from_iter(answering), limit).await);
+        checks.extend(bucket::check(&options, first, &Vec::from_iter(answering), limit).await);
     } else {
         let asked = [args.topic.map(|_| Step::Topic), args.group.map(|_| Step::Group), Some(Step::Clock)];
         checks.extend(asked.into_iter().flatten().map(|step| step.unreached(&addresses[0])));

@@ -79,7 +79,6 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     let mut troubled = health::troubled(&admin, &topics, Duration::MAX).await;
     survey.check_quorum(&admin).await;
     survey.mark_troubled(&topics, &mut troubled);
-    survey.incomplete.extend(survey.offline_brokers.iter().map(brokers::offline_gap));
     let directories = survey.or_incomplete(match unreachable.is_empty() {
         true => checked("the log directories", PATIENCE, session.admin().describe_log_directories()).await,
         false => Err("the log directories could not be checked: a broker is unreachable".to_owned()),
@@ -117,6 +116,7 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
     session.out.rows(&columns, &rows, &summary)?;
     session.out.flush()?;
     remark_on_unreachable(&unreachable, &survey);
+    survey.offline_brokers.iter().for_each(|broker| remark(&format!("broker {} is offline", broker.id)));
     survey.conditions.iter().filter_map(brokers::degradation_text).for_each(|text| remark(&text));
     remark_on_survey(&survey, 0);
     let offline = remark_on_offline(&directories);

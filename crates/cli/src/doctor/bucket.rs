@@ -4,18 +4,28 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_admin::error::without_advice;
-use ottla_client_sdk::{Broker, ClientOptions, Error, ErrorCode, RemoteStorage};
+use ottla_client_sdk::{Broker, ClientOptions, Error, Operation, RemoteStorage};
 
 use super::check::{Check, Step};
+use super::connection::Reached;
 use crate::failure::UNHEALTHY;
 
 /// How much longer than other steps this one may take: a broker waits some seconds for a bucket that hangs.
 const PROBE_MAX: Duration = Duration::from_secs(5);
 
 /// A check for each broker that has a bucket or needs one, or of which that is not known.
-pub async fn check(options: &ClientOptions, brokers: &[&Broker], limit: Duration) -> Vec<Check> {
+pub async fn check(
+    options: &ClientOptions,
+    reached: &Reached,
+    brokers: &[&Broker],
+    limit: Duration,
+) -> Vec<Check> {
     if brokers.is_empty() {
         return Vec::new();
+    }
+    if reached.lacks(Operation::Describe).await {
+        let step = Step::Bucket.at(&reached.address);
+        return vec![step.skipped("checking tiered storage requires the Describe permission on the cluster")];
     }
     let limit = limit.saturating_add(PROBE_MAX);
     let admin = match options.clone().request_max(limit).call_max(limit).connect().await {
@@ -27,17 +37,11 @@ pub async fn check(options: &ClientOptions, brokers: &[&Broker], limit: Duration
         Ok(storage) => judge(broker, storage),
         Err(error) => unanswered(broker, &error),
     });
-    let mut checks: Vec<Check> = checks.collect();
-    // A missing permission is reported once.
-    checks.dedup_by(|one, other| one.text == other.text);
-    checks
+    checks.collect()
 }
 
 fn unanswered(broker: &Broker, error: &Error) -> Option<Check> {
     let step = Step::Bucket.at(&broker.address());
-    if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) {
-        return Some(step.skipped("checking tiered storage requires the Describe permission on the cluster"));
-    }
     let text = format!("the tiered storage of broker {} could not be checked", broker.id);
     let check = Check { broker: Some(broker.id), ..step };
     (!matches!(error, Error::Unsupported { .. }))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ottla_admin::error::without_advice;
 use ottla_admin::times::{now_ms, time_text};
-use ottla_client_sdk::{Error, ErrorCode};
+use ottla_client_sdk::{Error, Operation};
 
 use super::check::{Check, Step};
 use super::connection::Reached;
@@ -15,13 +15,13 @@ const SKEW_MAX: Duration = Duration::from_secs(2);
 
 pub async fn check(reached: &Reached) -> Check {
     let step = Step::Clock.at(&reached.address);
+    if reached.lacks(Operation::Describe).await {
+        return step.skipped("comparing clocks requires the Describe permission on the cluster");
+    }
     let clock = match ControllerClock::read(&reached.probe.admin()).await {
         Ok(Some(clock)) => clock,
         Ok(None) => return step.skipped("the controller does not report its time"),
         Err(Error::Unsupported { .. }) => return step.skipped("the broker does not report its time"),
-        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            return step.skipped("comparing clocks requires the Describe permission on the cluster");
-        }
         Err(error) => {
             return step.unanswered("the controller is not responding").evidence(without_advice(&error));
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use ottla_admin::error::without_advice;
-use ottla_client_sdk::{Client, ClientError, ClientOptions, ClusterInfo, Error, Probe, Tls};
+use ottla_client_sdk::{Client, ClientError, ClientOptions, ClusterInfo, Error, Operation, Probe, Tls};
 use ottla_protocol::phrases::tls::{
     CERTIFICATE, CERTIFICATE_REQUIRED, EXPIRED, NOT_VALID_YET, OTHER_HOST, OWN_REJECTED, UNTRUSTED,
 };
@@ -34,6 +34,11 @@ pub struct Reached {
 }
 
 impl Reached {
+    /// Whether the user is known to lack a permission on the cluster. Simply trying would add a denial to the audit trail.
+    pub async fn lacks(&self, operation: Operation) -> bool {
+        self.probe.admin().cluster_authorized_operations().await.is_ok_and(|it| !it.contains(&operation))
+    }
+
     /// Says which cluster answers at the address.
     pub fn identity(&self) -> String {
         format!(

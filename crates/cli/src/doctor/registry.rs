@@ -39,9 +39,12 @@ pub async fn of_broker(reached: &Reached, limit: Duration) -> Vec<Check> {
     let Some(broker) = here else {
         return skipped(format!("{subject} could not be checked: no broker advertises this address"));
     };
+    if reached.lacks(Operation::DescribeConfigs).await {
+        return skipped(format!("checking {subject} requires the DescribeConfigs permission on the cluster"));
+    }
     let settings = match checked(subject, limit, settings_of(broker.id, &reached.probe.admin())).await {
         Ok(settings) => settings,
-        Err(gap) => return skipped(gap),
+        Err(gap) => return vec![Step::Registry.at(&reached.address).unanswered(gap)],
     };
     let warning = |it: findings::Finding| {
         Step::Registry.at(&reached.address).warning(format!("{}: {}", it.place, it.what)).remedy(it.advice)

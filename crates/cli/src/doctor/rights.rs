@@ -45,8 +45,10 @@ pub async fn of_topic(options: &ClientOptions, reached: &Reached, topic: &str, m
 /// reached has to be it.
 pub async fn of_group(options: &ClientOptions, reached: &Reached, group: &str, is_routed: bool) -> Check {
     let step = Step::Group.at(&reached.address);
-    let offsets = reached.probe.admin().describe_topic(OFFSETS_TOPIC).await;
-    if offsets.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition)) {
+    if !reached.lacks(Operation::Describe).await
+        && let Err(error) = reached.probe.admin().describe_topic(OFFSETS_TOPIC).await
+        && error.code() == Some(ErrorCode::UnknownTopicOrPartition)
+    {
         return step
             .skipped(format!("the cluster has had no group yet, and asking would create {OFFSETS_TOPIC}"));
     }

@@ -120,6 +120,38 @@ fn the_audit_trail_shows_who_deleted_a_topic() {
 }
 
 #[test]
+fn ordinary_commands_of_an_ordinary_user_cause_no_warning_and_no_error() {
+    let audited = Audited::start();
+    let broker = &audited.broker;
+    said(broker, &words("topic create orders"));
+    said_with(broker, &["produce", "orders"], b"a\nb\n");
+    audited.allow_group("read,write --topic orders");
+    audited.allow_group("read --group app");
+    for line in [
+        "consume orders --group app --count 1",
+        "consume orders --tail 1",
+        "topic list --last-used",
+        "topic describe orders",
+        "topic why orders",
+        "group list",
+        "group describe app --time-lag",
+        "group why app",
+        "top topics",
+        "top groups",
+        "transaction hanging",
+        "cluster",
+        "doctor --topic orders --group app",
+    ] {
+        assert_eq!(audited.as_member(line, 0), "", "{line}");
+        assert_eq!(json!(rows(broker, &["errors"])), json!([]), "{line}");
+    }
+    for line in ["health", "errors", "top clients"] {
+        assert!(audited.as_member(line, 1).contains("the Describe permission on the cluster"), "{line}");
+        assert_eq!(json!(rows(broker, &["errors"])), json!([]), "{line}");
+    }
+}
+
+#[test]
 fn every_kind_of_refusal_names_the_principals_that_were_tried() {
     let audited = Audited::start();
     said(&audited.broker, &words("topic create visible hidden"));

@@ -96,11 +96,8 @@ fn replicas_move_to_other_brokers_and_a_broker_is_given_up() {
             rows(&cluster, &["cluster"]).iter().map(|row| row["is_fenced"] == true).collect::<Vec<_>>();
         (fenced == [true, false, false]).then_some(())
     });
-    assert_eq!(
-        rows(&cluster, &["top", "topics", "--window", "1s"])[0]["is_complete"],
-        false,
-        "its history is missing"
-    );
+    let top = run(&cluster, &["top", "topics", "--window", "1s", "--output", "json"]);
+    assert!(top.status.code() == Some(1) && text(&top.stdout).contains(r#""is_complete":false"#), "{top:?}");
     wait_until(TIMEOUT, "it to be shown as eligible", || {
         let described = rows(&cluster, &["topic", "describe", "strict"]);
         (described[0]["eligible_leader_replicas"] == json!([1])).then_some(())
@@ -294,7 +291,7 @@ fn checks_name_the_nodes_that_they_could_not_check() {
     let address = cluster.brokers[0].address();
     let offline = "broker 3 could not be checked: it is offline";
     for (line, code, expected) in [
-        ("cluster health", 1, offline),
+        ("cluster health", 1, "broker 3 is offline"),
         ("doctor", 1, offline),
         ("audit", 1, offline),
         (
