@@ -211,7 +211,10 @@ async fn prepare(command: &Command, session: &Session) -> Result<()> {
         session.prefer_current_broker(only_reads).await?;
     }
     // These add details about the cluster to their result if the user may see them.
-    if matches!(command, Command::Topic(_) | Command::Group(_) | Command::Top(_) | Command::Cluster(_)) {
+    if matches!(
+        command,
+        Command::Topic(_) | Command::Group(_) | Command::Top(_) | Command::Cluster(_) | Command::Health
+    ) {
         briefly(PATIENCE, avoid_cluster_denials(&session.client).map(Ok)).await;
     }
     Ok(())

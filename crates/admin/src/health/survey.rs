@@ -10,7 +10,8 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use ottla_client_sdk::internals::{BrokerHealth, explain_health, pinned};
 use ottla_client_sdk::{
-    Admin, Broker, BrokerCondition, BudgetUsage, ClusterInfo, Error, ErrorCode, Quorum, StorageProblem, Topic,
+    Admin, Broker, BrokerCondition, BudgetUsage, ClusterInfo, Error, ErrorCode, Operation, Quorum,
+    StorageProblem, Topic,
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -70,7 +71,14 @@ impl Survey {
     /// `cluster` may be stale. With a `topic`, only its blocked writes and disks are reported.
     pub fn of<'a>(admin: &'a Admin, cluster: ClusterInfo, topic: Option<&'a str>) -> BoxFuture<'a, Survey> {
         Box::pin(async move {
-            let (mut survey, mut answers) = (Survey::of_metadata(admin, cluster).await, Answers::new());
+            let allowed = briefly(PATIENCE, admin.cluster_authorized_operations());
+            let (mut survey, allowed) = tokio::join!(Survey::of_metadata(admin, cluster), allowed);
+            // Simply trying would add a denial to the audit trail.
+            if allowed.is_some_and(|allowed| !allowed.contains(&Operation::Describe)) {
+                survey.note_not_authorized();
+                return survey;
+            }
+            let mut answers = Answers::new();
             survey.ask_remaining(admin, topic, &mut answers).await;
             if let Some(best) = survey.best_broker(&answers).map(|it| pinned(admin, &it.address()))
                 && let Some(cluster) = briefly(PATIENCE, best.describe_cluster()).await
