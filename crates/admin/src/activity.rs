@@ -53,19 +53,7 @@ impl Coverage {
         let now_ms = history.now_ms();
         let from_ms = now_ms.saturating_sub(millis(window));
         let begin_ms = history.times_ms.iter().rfind(|ms| **ms <= from_ms).or(history.times_ms.first());
-        if !history.silent_brokers.is_empty() {
-            let ids: Vec<String> = history.silent_brokers.iter().map(i32::to_string).collect();
-            let brokers = if ids.len() == 1 { "broker" } else { "brokers" };
-            omissions::report(format!(
-                "no history from {brokers} {}, so the rates may be too low",
-                ids.join(", ")
-            ));
-        }
-        if history.is_incomplete {
-            omissions::report(
-                "the least active entries are missing because the history reached a size limit",
-            );
-        }
+        history.report_omissions();
         let window_ms = begin_ms.map_or(0, |begin_ms| now_ms - begin_ms);
         Coverage { is_sampled: false, window_ms, since_ms: history.since_ms }
     }
@@ -243,13 +231,12 @@ pub fn groups<'a>(
         let at_ms = now_ms();
         let groups = Vec::from_iter(&groups);
         let listed = lag::of_groups(&mut lookups, &groups).await?;
-        let Survey { statuses, gap } = Survey::of(admin, &groups, Some(&listed)).await;
+        let Survey { statuses, .. } = Survey::of(admin, &groups, Some(&listed)).await;
         let window = history.as_ref().map_or(window, |history| known_part(window, history));
         let coverage = match &history {
             Some(history) => Coverage::of(history, window),
             None => samples.add(sample_of_groups(&listed, at_ms), window),
         };
-        gap.into_iter().for_each(omissions::report);
         let rows = groups.iter().map(|group| {
             let listed = listed.get(&group.id);
             let progress = match &history {

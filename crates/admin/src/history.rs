@@ -143,6 +143,23 @@ impl History {
         }
     }
 
+    /// Reports why figures that are taken from this history may be too low.
+    pub fn report_omissions(&self) {
+        if !self.silent_brokers.is_empty() {
+            let ids: Vec<String> = self.silent_brokers.iter().map(i32::to_string).collect();
+            let brokers = if ids.len() == 1 { "broker" } else { "brokers" };
+            crate::omissions::report(format!(
+                "no history from {brokers} {}, so the rates may be too low",
+                ids.join(", ")
+            ));
+        }
+        if self.is_incomplete {
+            crate::omissions::report(
+                "the least active entries are missing because the history reached a size limit",
+            );
+        }
+    }
+
     pub fn now_ms(&self) -> i64 {
         self.times_ms.last().copied().unwrap_or(self.since_ms)
     }

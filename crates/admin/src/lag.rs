@@ -181,16 +181,7 @@ pub async fn of_group(
     group: &DescribedGroup,
 ) -> Result<Vec<ConsumedPartition>, Error> {
     let committed = committed(lookups.admin, group).await?;
-    let partitions = partitions_of(lookups, &[(group.clone(), committed)], &|_| true).await?.concat();
-    report_gaps(lookups);
-    Ok(partitions)
-}
-
-/// Reports what the lookups of lags have left out.
-pub fn report_gaps(lookups: &Lookups<'_>) {
-    for (what, why) in &lookups.gaps {
-        omissions::report(format!("the lag of some {what} is unknown: {why}"));
-    }
+    Ok(partitions_of(lookups, &[(group.clone(), committed)], &|_| true).await?.concat())
 }
 
 /// A group of a list.
@@ -260,7 +251,7 @@ fn partitions_of<'a>(
                 true => format!("{place} has no leader"),
                 false => format!("topic {} was deleted, or requires the Describe permission", place.topic),
             };
-            lookups.gaps.push(("partitions", why));
+            omissions::report(format!("the lag of some partitions is unknown: {why}"));
         }
         readable::examine(lookups.admin, &leaders, all.iter_mut().flatten().collect()).await;
         for partitions in &mut all {

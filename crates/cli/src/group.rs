@@ -164,7 +164,6 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
     let listed = if with_lag { lag::of_groups(&mut lookups, &wanted).await? } else { BTreeMap::new() };
     let survey =
         if listed.is_empty() { Survey::default() } else { Survey::of(&admin, &wanted, Some(&listed)).await };
-    survey.gap.iter().for_each(omissions::report);
     let rows: Vec<GroupRow> = wanted
         .iter()
         .map(|group| {

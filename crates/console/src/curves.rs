@@ -135,6 +135,7 @@ impl<'a> Curves<'a> {
     }
 
     fn note_since(&self, since_ms: i64) -> Markup {
+        self.history.report_omissions();
         let started_ms = self.history.since_ms;
         let has_restart =
             self.history.times_ms.first().is_some_and(|first_ms| started_ms - first_ms > START_SPREAD_MS_MAX);
@@ -142,21 +143,10 @@ impl<'a> Curves<'a> {
             @if has_restart { (page::notice(page::Tone::Warn, html! {
                 strong { "Incomplete: a broker started at " (format::time_of_day(started_ms)) "." } " Earlier values may be too low."
             })) }
-            @let gaps = gaps(self.history);
-            @if !gaps.0.is_empty() { (page::notice(page::Tone::Warn, html! { (gaps) "Actual values may be higher than the charts show." })) }
             p.muted.small data-since {
                 "History since " (format::time_of_day(since_ms)) ". Brokers keep up to one hour in memory; a restart or leader change resets it."
             }
         }
-    }
-}
-
-/// Why figures may be too low, as sentences with a blank after them.
-pub(crate) fn gaps(history: &History) -> Markup {
-    let silent: Vec<String> = history.silent_brokers.iter().map(i32::to_string).collect();
-    html! {
-        @if !silent.is_empty() { strong { "Incomplete: no history from broker" @if silent.len() > 1 { "s" } " " (silent.join(", ")) "." } " " }
-        @if history.is_incomplete { strong { "Incomplete: the history is full, so the least active entries were dropped." } " " }
     }
 }
 

@@ -81,7 +81,6 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
     let hint = "A group appears when a consumer joins it. If your group is missing, search for its name.";
     let body = html! {
         (listing.render("groups", hint, rows))
-        (marks.gap())
         p.muted #missing data-filtered {
             @if !search.is_empty() && groups.iter().all(|group| group.id != search) {
                 "A consumer that fails before joining does not create a group. "

@@ -76,7 +76,7 @@ async fn show(visit: Visit) -> Result<Page, Failure> {
             shown
         }
     };
-    omissions.texts().iter().for_each(omissions::report);
+    omissions.pass_on();
     let body = html! { div.stack #overview data-live { (body) } };
     Ok(Page::new(Section::Overview, "Overview", body).refresh(REFRESH_SECONDS))
 }
@@ -149,8 +149,9 @@ async fn survey(visit: &Visit) -> Result<(Markup, Duration), Error> {
     let is_silent =
         |id: &i32| health.survey.is_unresponsive(*id) || unreachable.iter().any(|it| it.id == *id);
     let silent = cluster.brokers.iter().map(|broker| broker.id).filter(is_silent).collect();
+    health.survey.incomplete.iter().for_each(omissions::report);
     let (tone, word) = match complaints.iter().map(|(is_grave, _)| *is_grave).max() {
-        None if !health.survey.incomplete.is_empty() => (Tone::Info, "Healthy (incomplete)"),
+        None if !health.survey.incomplete.is_empty() => (Tone::Info, "No problems found"),
         None => (Tone::Ok, "Healthy"),
         Some(false) => (Tone::Warn, "Degraded"),
         Some(true) => (Tone::Bad, "Unhealthy"),
@@ -176,9 +177,6 @@ async fn survey(visit: &Visit) -> Result<(Markup, Duration), Error> {
                 all => ul { @for (_, text) in all { li { (with_code(text)) } } },
             }
         }))
-        @if !health.survey.incomplete.is_empty() {
-            (page::notice(Tone::Info, html! { strong { "Incomplete check" } ": " (health.survey.incomplete.join("; ")) "." }))
-        }
         @if let Some(standby) = &health.standby {
             (page::notice(Tone::Info, html! { strong { "Standby" } ": " (standby.summary()) "." }))
         }

@@ -186,9 +186,6 @@ impl Added {
             for (topic, partitions) in &facts {
                 added.judge_topic(group, topic, partitions, now_ms);
             }
-            if let Some((what, why)) = lookups.gaps.first() {
-                added.unchecked.push(format!("some {what} could not be checked for skipped records: {why}"));
-            }
             added
         })
     }

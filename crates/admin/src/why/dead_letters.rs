@@ -13,7 +13,6 @@ use super::{Cause, Finding, needed};
 use crate::dead_letters::{DeadLetter, GROUP_HEADER, TOPIC_SETTING};
 use crate::filter::{Condition, Filter};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
-use crate::omissions;
 use crate::replay_progress::{Checkpoint, Checkpoints, group_id};
 use crate::times::ago;
 
@@ -39,9 +38,6 @@ pub(super) fn find<'a>(admin: &'a Admin, id: &'a str) -> BoxFuture<'a, Option<Fi
         let (leaders, mut lookups) = (Leaders::of([&topic]), Lookups::partial(admin, PATIENCE));
         let starts = lookups.offsets(&leaders, Position::Beginning, Isolation::Uncommitted).await.ok()?;
         let ends = lookups.offsets(&leaders, Position::End, Isolation::Uncommitted).await.ok()?;
-        if let Some((_, why)) = lookups.gaps.first() {
-            omissions::report(format!("the dead letters could not be checked: {why}"));
-        }
         let condition = group_condition(id);
         let mut replayed =
             needed("the replays of dead letters", PATIENCE, replayed(admin, &topic, &condition))

@@ -15,6 +15,7 @@ use crate::dead_letters::REPLAY_GROUP_PREFIX;
 use crate::history::{History, Kind, Measure, Query, Subject};
 use crate::lag::{self, ConsumedPartition, ListedGroup};
 use crate::lookups::{Lookups, PATIENCE};
+use crate::omissions;
 
 /// The most groups whose offsets are looked up only for a survey.
 const LOOKED_UP_MAX: usize = 1000;
@@ -62,8 +63,8 @@ impl From<Option<&Status>> for StatusFields {
 pub struct Survey {
     /// By group id. Groups that could not be judged are missing, as all are in a cluster without a history.
     pub statuses: BTreeMap<String, Status>,
-    /// Why groups are missing or their status is uncertain, if the cluster has a history.
-    pub gap: Option<String>,
+    /// Whether the cluster has a history, but groups are missing all the same. That has been reported as an omission.
+    pub is_partial: bool,
 }
 
 impl Survey {
@@ -79,7 +80,8 @@ impl Survey {
     }
 
     pub fn failed(why: &str) -> Survey {
-        Survey { gap: Some(format!("cannot determine which groups are stuck: {why}")), ..Survey::default() }
+        omissions::report(format!("cannot determine which groups are stuck: {why}"));
+        Survey { is_partial: true, ..Survey::default() }
     }
 }
 
@@ -148,24 +150,21 @@ async fn survey(
         }
         unverified.extend(course.is_unverified().then_some(id));
     }
-    let gap = (statuses.len() < groups.len()).then(|| {
-        format!(
+    let is_partial = statuses.len() < groups.len();
+    if is_partial {
+        omissions::report(format!(
             "only {} of {} groups were checked for being stuck, because a leader or coordinator changed recently, a broker did not respond, or there are too many",
             statuses.len(),
             groups.len()
-        )
-    });
-    let gap = gap.or_else(|| {
-        lookups
-            .gaps
-            .first()
-            .map(|(what, why)| format!("some {what} could not be checked for stuck groups: {why}"))
-    });
-    let doubt = unverified.split_first().map(|(id, others)| {
+        ));
+    }
+    if let Some((id, others)) = unverified.split_first() {
         let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        format!("group {id:?}{more} may not be stuck: the check for aborted records did not finish")
-    });
-    Ok(Survey { statuses, gap: gap.into_iter().chain(doubt).reduce(|gap, doubt| format!("{gap}; {doubt}")) })
+        omissions::report(format!(
+            "group {id:?}{more} may not be stuck: the check for aborted records did not finish"
+        ));
+    }
+    Ok(Survey { statuses, is_partial })
 }
 
 /// Whether the group is expected to keep up. `has` tells whether an event has occurred recently.

@@ -96,7 +96,7 @@ pub async fn run(id: &str, session: &mut Session) -> Result<()> {
         why.iter().filter_map(Why::doubt).for_each(omissions::report);
     }
     if session.out.is_json() {
-        for text in omissions::of_process().texts() {
+        for text in crate::outcome::take_omissions().texts() {
             session.out.json(&IncompleteRow { kind: "incomplete", group: id, text })?;
         }
     }

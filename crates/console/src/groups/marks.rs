@@ -65,11 +65,6 @@ impl Marks {
         }
     }
 
-    /// Why marks may be missing.
-    pub fn gap(&self) -> Markup {
-        self.stuck.gap()
-    }
-
     /// Nothing if no group needs attention.
     pub fn notices(&self, visit: &Visit) -> Markup {
         html! { (self.stuck.notice(visit)) @for label in ["Blocked", "Stopped"] { (self.notice(visit, label)) } }

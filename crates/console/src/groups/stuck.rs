@@ -55,7 +55,7 @@ impl Stuck {
         let status = self.0.statuses.get(&group.id);
         let reason = status.and_then(Status::stuck_reason);
         let tone = match state(group) {
-            "Stable" if status.map_or(self.0.gap.is_none(), |it| *it == Status::Normal) => Tone::Ok,
+            "Stable" if status.map_or(!self.0.is_partial, |it| *it == Status::Normal) => Tone::Ok,
             "Stable" | "Empty" | "unknown" => Tone::Neutral,
             "Dead" => Tone::Bad,
             _ => Tone::Warn,
@@ -69,17 +69,12 @@ impl Stuck {
         }
     }
 
-    /// Why marks may be missing.
-    pub fn gap(&self) -> Markup {
-        html! { @if let Some(gap) = &self.0.gap { p.muted.small { "Incomplete: " (gap) "." } } }
-    }
-
     /// Nothing if no group is stuck.
     pub fn notice(&self, visit: &Visit) -> Markup {
         let groups: Vec<_> =
             self.0.statuses.iter().filter_map(|(id, it)| Some((id, it.stuck_reason()?))).collect();
         if groups.is_empty() {
-            return self.gap();
+            return Markup::default();
         }
         page::notice(
             Tone::Warn,
@@ -91,7 +86,6 @@ impl Stuck {
                         li { a href=(visit.link("/groups", &[("sort", "state")])) { "and " (groups.len() - NAMED_MAX) " more" } }
                     }
                 }
-                (self.gap())
             },
         )
     }
@@ -117,8 +111,10 @@ mod tests {
             ("b", Status::Stuck("at offset 5".to_owned())),
             ("c", Status::FallingBehind),
         ];
-        let stuck =
-            Stuck(Survey { statuses: statuses.map(|(id, it)| (id.to_owned(), it)).into(), gap: None });
+        let stuck = Stuck(Survey {
+            statuses: statuses.map(|(id, it)| (id.to_owned(), it)).into(),
+            is_partial: false,
+        });
         assert!(stuck.cell(&slow).0.contains(">Falling behind<") && stuck.key(&slow) < stuck.key(&well));
         assert!(stuck.cell(&well).0.contains("badge ok") && !stuck.words(&well).contains("stuck"));
         let cell = stuck.cell(&held).0;

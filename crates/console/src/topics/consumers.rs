@@ -12,7 +12,7 @@ use ottla_client_sdk::GroupListing;
 use super::{Tab, frame};
 use crate::groups::{LOOKED_UP_MAX, Marks, lag_cell, live_first, type_name};
 use crate::listing::{self, Listing};
-use crate::page::{self, Failure, Page, Tone};
+use crate::page::{Failure, Page};
 use crate::table::{Key, Table};
 use crate::visit::Visit;
 
@@ -90,11 +90,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     };
     let body = html! {
         (listing.render("consumers", hint, rows))
-        div.stack #gaps data-filtered {
-            @for (what, why) in &lookups.gaps { (page::notice(Tone::Warn, html! { "Some " (what) " are missing: " (why) })) }
-            (marks.gap())
-            p.muted.small { "Members and lag refer to this topic only. Consumers that neither join a group nor commit offsets are not listed." }
-        }
+        p.muted.small { "Members and lag refer to this topic only. Consumers that neither join a group nor commit offsets are not listed." }
     };
     Ok(frame(&visit, &topic, Tab::Consumers, body).await)
 }

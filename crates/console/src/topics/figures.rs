@@ -24,8 +24,8 @@ pub(super) struct Figures {
     /// Of the leaders' replicas.
     sizes: BTreeMap<TopicPartition, i64>,
     pub remote_sizes: RemoteSizes,
-    /// Why figures are missing.
-    gaps: Vec<String>,
+    /// Whether the visitor may not see sizes.
+    hides_sizes: bool,
 }
 
 impl Figures {
@@ -49,9 +49,6 @@ impl Figures {
         let (offsets, directories) =
             tokio::join!(offsets(&mut lookups, &asked), timeout(PATIENCE, admin.describe_log_directories()));
         figures.offsets = offsets.unwrap_or_default();
-        figures
-            .gaps
-            .extend(lookups.gaps.first().map(|(_, why)| format!("Some offsets are unavailable: {why}.")));
         match directories {
             Ok(Ok(directories)) => {
                 figures.remote_sizes = remote_sizes(&directories);
@@ -63,7 +60,7 @@ impl Figures {
                 }
             }
             Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-                figures.gaps.push("Sizes require the Describe permission on the cluster.".to_owned());
+                figures.hides_sizes = true;
             }
             Ok(Err(error)) => omissions::report(format!("sizes are unknown: {error}")),
             Err(_elapsed) => omissions::report("sizes are unknown, because a broker did not respond in time"),
@@ -96,7 +93,7 @@ impl Figures {
     pub fn footnote(&self) -> Markup {
         html! {
             p.muted.small {
-                @for gap in &self.gaps { strong { (gap) } " " }
+                @if self.hides_sizes { strong { "Sizes require the Describe permission on the cluster." } " " }
                 "Record counts are based on offsets, so they include compacted records and transaction markers. Size is the disk usage of one replica."
             }
         }

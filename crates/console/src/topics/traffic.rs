@@ -44,10 +44,11 @@ impl Rates {
     }
 
     pub fn footnote(&self) -> Markup {
+        self.0.iter().flatten().for_each(History::report_omissions);
         html! {
             p.muted.small {
                 @match &self.0 {
-                    Ok(Some(history)) => { (curves::gaps(history)) "“Written” and “Read” are records per second, averaged over the last minute." },
+                    Ok(Some(_)) => { "“Written” and “Read” are records per second, averaged over the last minute." },
                     Ok(None) => "This cluster does not report write and read rates.",
                     Err(error) => strong { "Rates are unknown: " (error) "." },
                 }
