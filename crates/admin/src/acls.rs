@@ -1,9 +1,12 @@
-//! Lists, matches and changes many ACLs.
+//! Lists, checks, matches and changes many ACLs.
 
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::{self, check};
 use ottla_client_sdk::{Acl, AclFilter, Admin, Client, Error, ErrorCode, PatternType, ResourceType};
+use ottla_protocol::acl::Hosts;
 use ottla_protocol::generated::delete_acls::{DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse};
+
+use crate::principals::{check_characters, check_principal};
 
 /// The most ACLs that one request adds or removes.
 pub const ACLS_PER_REQUEST: usize = 500;
@@ -17,6 +20,40 @@ pub async fn list(admin: &Admin) -> Result<Option<Vec<Acl>>, Error> {
     match admin.list_acls(&AclFilter::all()).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
         listed => listed.map(Some),
+    }
+}
+
+/// Refuses to add an entry that would match nobody or nothing. Brokers accept most of them.
+///
+/// # Errors
+/// A text that says what to write instead.
+pub fn check_effect(acl: &Acl) -> Result<(), String> {
+    check_principal(&acl.principal)?;
+    check_resource(acl.resource_type, acl.pattern_type, &acl.resource)?;
+    match Hosts::parse(&acl.host) {
+        Some(_) => Ok(()),
+        None => Err(format!("the host {:?} is not an IP address, a network or *", acl.host)),
+    }
+}
+
+/// The part of [`check_effect`] that concerns the resource.
+///
+/// # Errors
+/// A text that says what to write instead.
+pub fn check_resource(kind: ResourceType, pattern: PatternType, name: &str) -> Result<(), String> {
+    check_characters("resource name", name)?;
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if (pattern, name) == (PatternType::Literal, "*") {
+        Ok(())
+    } else if name.contains('*') {
+        Err(format!(
+            "* is not a wildcard in the {} name {name:?}: an ACL matches one name, a prefix (PREFIXED), or all names (LITERAL *)",
+            pattern.name()
+        ))
+    } else if kind == ResourceType::Topic && !name.bytes().all(is_legal) {
+        Err(format!("{name:?} is not valid in a topic name: name each topic separately"))
+    } else {
+        Ok(())
     }
 }
 

@@ -345,8 +345,10 @@ pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<(ParsedRecord, bool),
     if line.trim_ascii_start().starts_with(b"[") {
         return Err(NO_RECORD.to_owned());
     }
-    let given: GivenRecord = serde_json::from_slice(line)
-        .or_else(|error| binary_kcat_record(line).ok_or_else(|| format!("{NO_RECORD}: {error}")))?;
+    let given: GivenRecord = serde_json::from_slice(line).or_else(|error| {
+        binary_kcat_record(line)
+            .ok_or_else(|| omission_in(line).unwrap_or_else(|| format!("{NO_RECORD}: {error}")))
+    })?;
     let bytes = |part: Part, content: Option<Box<RawValue>>, beside: Option<Box<RawValue>>, has_id: bool| {
         if decoded.contains(&part) {
             // A schema for strings or for any object would take the spelling of bytes for their content.
@@ -382,6 +384,15 @@ pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<(ParsedRecord, bool),
         headers: given.headers.unwrap_or_default().0,
     };
     Ok((record, has_value))
+}
+
+/// Explains the line with which an incomplete export ends.
+fn omission_in(line: &[u8]) -> Option<String> {
+    let line: Value = serde_json::from_slice(line).ok()?;
+    let text = line["text"].as_str().filter(|_| line["kind"] == "omission")?;
+    Some(format!(
+        "the export is incomplete ({text}): repeat it, or remove this line to load the records that it has"
+    ))
 }
 
 /// The list of headers alone, with one on each line.
@@ -426,6 +437,7 @@ mod tests {
             (&b"{\"vlaue\":\"v\"}"[..], "unknown field `vlaue`"),
             (b"{\"key\":5}", "text, or {\"base64\""),
             (b"{\"key\":{\"base64\":\"?\"}}", "Invalid symbol"),
+            (br#"{"kind":"omission","text":"t-0 is offline"}"#, "the export is incomplete (t-0 is offline)"),
             (b"v", "not a record: expected"),
             (b"[]", "not a record: expected"),
             (b" [0]", "not a record: expected"),

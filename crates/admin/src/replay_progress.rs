@@ -15,7 +15,7 @@ const FORMAT: &str = "replay1";
 /// The default of `offset.metadata.max.bytes`.
 const METADATA_BYTES_MAX: usize = 4096;
 /// A run stops at a gap once there are this many ranges, which leaves room for later runs to fill gaps.
-const RANGES_MAX: usize = 250;
+pub const RANGES_MAX: usize = 250;
 
 pub type Checkpoints = BTreeMap<TopicPartition, Checkpoint>;
 

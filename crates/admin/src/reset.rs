@@ -14,7 +14,7 @@ use crate::error::PlanError;
 use crate::lag::{self, Committed};
 use crate::lookups::{Lookups, PATIENCE, briefly};
 use crate::offset_spec::OffsetSpec;
-use crate::times::likely_time;
+use crate::omissions;
 
 type Offsets = BTreeMap<TopicPartition, FoundOffset>;
 
@@ -33,7 +33,7 @@ pub enum Outcome {
         offset: i64,
         lag: i64,
     },
-    /// It stays as it is, since it has no committed offset.
+    /// It stays as it is, since it has records but no committed offset.
     NothingToShift,
     /// It stays as it is, since partial lookups have left it out.
     Unanswered,
@@ -86,10 +86,27 @@ pub fn committed<'a>(admin: &'a Admin, group: &'a DescribedGroup) -> BoxFuture<'
     })
 }
 
+/// All partitions of the topics of `known`. A partition without a committed offset would otherwise start where the consumer's
+/// `auto.offset.reset` says, instead of at the target.
+///
+/// # Errors
+/// Errors of complete lookups.
+pub fn whole_topics<'a>(
+    lookups: &'a mut Lookups<'_>,
+    mut known: BTreeSet<TopicPartition>,
+) -> BoxFuture<'a, Result<BTreeSet<TopicPartition>, Error>> {
+    Box::pin(async move {
+        for topic in lookups.topics(&known).await? {
+            known.extend((0..topic.partitions_count()).map(|index| TopicPartition::new(&topic.name, index)));
+        }
+        Ok(known)
+    })
+}
+
 /// Works out the new offsets. They are kept within the log, with a remark, as by Kafka's tool.
 ///
 /// # Errors
-/// An offset beyond every end that looks like a time; errors of complete lookups.
+/// An offset beyond every end, or a time far in the future, which would skip all records; errors of complete lookups.
 pub fn plan<'a>(
     lookups: &'a mut Lookups<'_>,
     places: &'a BTreeSet<TopicPartition>,
@@ -114,18 +131,16 @@ fn decide(
     target: Target,
     [beginnings, ends, found]: [&Offsets; 3],
 ) -> Result<Plan, PlanError> {
-    let (mut partitions, mut remarks, mut outside) = (Vec::new(), Vec::new(), Vec::new());
-    if let Target::To(to @ OffsetSpec::Offset(offset)) = target
-        && likely_time(offset).is_some()
-        && let Some(beyond) = to.beyond(ends.values().map(|end| end.offset))
-    {
-        return Err(PlanError::Invalid(beyond));
-    }
-    // As with Kafka's tool, this leads to the end.
-    if let Target::To(to) = target
-        && let Some(ahead) = to.ahead(found.values().map(|found| found.timestamp_ms))
-    {
-        remarks.push(format!("{ahead}, so all records are skipped"));
+    let (mut partitions, mut outside) = (Vec::new(), Vec::new());
+    if let Target::To(to) = target {
+        let beyond = to.beyond(ends.values().map(|end| end.offset));
+        let ahead = || to.ahead(found.values().map(|found| found.timestamp_ms));
+        if let Some(why) = beyond.or_else(ahead) {
+            return Err(PlanError::Invalid(why));
+        }
+        if let Some(deleted) = to.deleted(beginnings.values().map(|found| found.offset)) {
+            omissions::report(deleted);
+        }
     }
     for place in places {
         let committed = committed.get(place).map(|(offset, _)| *offset);
@@ -134,10 +149,15 @@ fn decide(
             let wanted = match (target, committed) {
                 (Target::To(to), _) => to.offset(found.get(place)?.offset, beginning),
                 (Target::Shift(count), Some(committed)) => committed.saturating_add(count),
+                (Target::Shift(_), None) if beginning >= end => beginning,
                 (Target::Shift(_), None) => return Some(Outcome::NothingToShift),
             };
             let offset = wanted.clamp(beginning, end.max(beginning));
-            if offset != wanted && !matches!(target, Target::To(OffsetSpec::Time(_) | OffsetSpec::End)) {
+            let is_outside = match target {
+                Target::To(to) => matches!(to, OffsetSpec::Offset(_)) && wanted > offset,
+                Target::Shift(_) => wanted != offset,
+            };
+            if is_outside {
                 outside.push(format!(
                     "{place} has no offset {wanted}, so the nearest offset, {offset}, is used"
                 ));
@@ -146,13 +166,12 @@ fn decide(
         };
         partitions.push((place.clone(), committed, outcome().unwrap_or(Outcome::Unanswered)));
     }
-    match &outside[..] {
-        [] => {}
-        [only] => remarks.push(only.clone()),
-        [first, others @ ..] => {
-            remarks.push(format!("{first}; the same applies to {}", counted(others.len(), "more partition")))
+    let remarks = match &outside[..] {
+        [first, others @ ..] if !others.is_empty() => {
+            vec![format!("{first}; the same applies to {}", counted(others.len(), "more partition"))]
         }
-    }
+        _ => outside,
+    };
     Ok(Plan { partitions, remarks })
 }
 
@@ -230,11 +249,7 @@ mod tests {
                 "t-0 has no offset 9223372036854775807, so the nearest offset, 20, is used",
             ),
             (Target::To(OffsetSpec::BeforeEnd(99)), 10, ""),
-            (
-                Target::To(OffsetSpec::Offset(99)),
-                20,
-                "t-0 has no offset 99, so the nearest offset, 20, is used; the same applies to 1 more partition",
-            ),
+            (Target::To(OffsetSpec::Offset(0)), 10, ""),
         ] {
             let plan = planned(target, 20).unwrap();
             let expected = (Outcome::Set { offset, lag: 20 - offset }, remark);
@@ -250,6 +265,21 @@ mod tests {
             [Outcome::NothingToShift, Outcome::Unanswered]
         );
         assert_eq!(plan.offsets(), [(TopicPartition::new("t", 0), 16)]);
+    }
+
+    #[test]
+    fn a_target_that_would_skip_all_records_is_refused() {
+        for to in [OffsetSpec::Offset(21), OffsetSpec::Time(i64::MAX)] {
+            assert!(matches!(planned(Target::To(to), 20), Err(PlanError::Invalid(_))), "{to:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_deleted_offset_is_an_omission() {
+        let (plan, omissions) =
+            omissions::collect(async { planned(Target::To(OffsetSpec::Offset(5)), 20) }).await;
+        assert_eq!(plan.unwrap().partitions[0].2, Outcome::Set { offset: 10, lag: 10 });
+        assert!(omissions.texts()[0].contains("offset 5 has been deleted"));
     }
 
     #[test]

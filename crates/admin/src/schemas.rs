@@ -8,6 +8,7 @@ mod difference;
 mod encoder;
 mod file;
 mod layout;
+pub mod rules;
 #[cfg(test)]
 mod tests;
 mod view;

@@ -47,15 +47,29 @@ pub fn parse_timestamp(text: &str) -> Result<i64, String> {
 /// A [`parse_timestamp`] for a form which says that times are in UTC, so that they need no zone. It is never before 1970.
 ///
 /// # Errors
-/// The same as for [`parse_time`].
+/// The same as for [`parse_time`] and [`refuse_short_number`].
 pub fn parse_timestamp_in_utc(text: &str) -> Result<i64, String> {
     // Pages show `12:00 UTC` and `14:00 UTC+02:00`.
     let text = &text.trim().replacen(" UTC", "", 1);
+    refuse_short_number(text)?;
     let without_zone = || {
         let time: DateTime = text.parse().ok().filter(|_| unsigned(text).is_none())?;
         Some(TimeZone::UTC.to_timestamp(time).ok()?.as_millisecond())
     };
     parse_timestamp(text).or_else(|wrong| without_zone().ok_or(wrong)).map(|ms| ms.max(0))
+}
+
+/// Refuses a number such as `1200` or `@2026`. As milliseconds it is in 1970, and it is more likely an offset, a year or a time of day.
+///
+/// # Errors
+/// A text with the valid forms.
+pub fn refuse_short_number(text: &str) -> Result<(), String> {
+    match text.strip_prefix('@').unwrap_or(text).parse::<i64>() {
+        Ok(ms @ ..1_000_000_000) if ms != 0 && likely_time(ms).is_none() => Err(format!(
+            "{text} would be read as milliseconds since 1970: use a time such as 2026-01-31T12:00:00Z, or an age such as 2h"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// `None` if the text does not resemble a time. It is never before 1970: on the wire, -1 means the end of a log.
@@ -156,12 +170,12 @@ mod tests {
 
     #[test]
     fn times_in_forms_are_in_utc_unless_they_say_otherwise() {
-        for text in ["1970-01-02", " 1970-01-02 00:00", "1970-01-02T01:00:00+01:00", "86400000"] {
+        for text in ["1970-01-02", " 1970-01-02 00:00", "1970-01-02T01:00:00+01:00"] {
             assert_eq!(parse_timestamp_in_utc(text), Ok(86_400_000), "{text}");
         }
-        assert_eq!(parse_timestamp_in_utc("-2"), Ok(0));
+        assert_eq!(parse_timestamp_in_utc("0"), Ok(0));
         assert_eq!(parse_timestamp_in_utc(&time_text(1_769_860_800_123).unwrap()), Ok(1_769_860_800_123));
-        for text in ["", "1970-13-01", "1769860800", "1769860800000000", "20260131"] {
+        for text in ["", "1970-13-01", "1769860800", "1769860800000000", "20260131", "1200", "@1200", "-2"] {
             assert!(parse_timestamp_in_utc(text).is_err(), "{text}");
         }
     }

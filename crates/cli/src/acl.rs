@@ -3,16 +3,18 @@
 use std::net::IpAddr;
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::{Error, Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
+use ottla_admin::acls::check_resource;
 use ottla_admin::error::PlanError;
 use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::principals::{after_type, check_principal};
 use ottla_client_sdk::{Acl, AclFilter, ErrorCode, Operation, PatternType, Permission, ResourceType};
 use ottla_protocol::text::printable;
 use serde::Serialize;
 
 use crate::failure::{NotFound, shell_word};
-use crate::output::{Column, Highlight, remark};
+use crate::output::{Column, Highlight};
 use crate::session::Session;
 
 /// Arguments of `acl`.
@@ -39,7 +41,7 @@ pub enum AclCommand {
   ottla acl add '*' --deny delete --topic audit                        nobody deletes")]
     Add {
         /// The user name, or * for all users
-        #[arg(value_parser = principal, required_unless_present = "principal_group")]
+        #[arg(value_parser = user_principal, required_unless_present = "principal_group")]
         who: Option<String>,
         /// Instead of a user: the users whose OAuth token names this group (the principal Group:NAME); * for any group
         #[arg(long, value_name = "NAME", value_parser = group_principal, conflicts_with = "who")]
@@ -77,7 +79,7 @@ pub enum AclCommand {
 #[derive(Debug, Args)]
 pub struct AclFilterArgs {
     /// Only the ACLs of this user; * selects those that apply to all users
-    #[arg(value_parser = principal)]
+    #[arg(value_parser = user_principal)]
     who: Option<String>,
     /// Only the ACLs of this group of users (the principal Group:NAME)
     #[arg(long, value_name = "NAME", value_parser = group_principal, conflicts_with = "who")]
@@ -186,12 +188,13 @@ pub fn group_principal(text: &str) -> Result<String, String> {
     }
 }
 
-fn warn_if_group_is_meant(who: &str) {
-    if let Some(name) = who.strip_prefix("User:Group:") {
-        let word = shell_word(name);
-        remark(&format!(
-            "warning: Group:{name} is treated as a user name; for the group, use --principal-group {word}"
-        ));
+/// Like [`principal`], but `Group:ops` is refused: a user with that name is written `User:Group:ops`.
+fn user_principal(text: &str) -> Result<String, String> {
+    match after_type(text, "Group") {
+        Some(name) => {
+            Err(format!("expected a user name; for a group, use --principal-group {}", shell_word(name)))
+        }
+        None => principal(text),
     }
 }
 
@@ -209,28 +212,9 @@ pub fn host(text: &str) -> Result<String, String> {
 
 /// Refuses an entry that is hardly meant, since it would apply to nobody or to nothing.
 pub fn check_effect(who: &str, patterns: &[ResourcePattern<'_>]) -> Result<()> {
-    if let Some(name) = who.strip_prefix("Group:").filter(|name| name.len() > 1 && name.ends_with('*')) {
-        bail!("{name} would be treated as a literal group name: use a full name, or * for all groups");
-    }
-    let name = who.strip_prefix("User:").unwrap_or_default();
-    if name == "<default>" || (name.len() > 1 && name.ends_with('*') && !name.contains('=')) {
-        bail!("{name} would be treated as a literal user name: use a full name, or * for all users");
-    }
-    if let Some(meant) = name.strip_prefix("user:").or(name.strip_prefix("USER:")) {
-        bail!("{name} would be treated as a literal user name: did you mean User:{meant}?");
-    }
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    for ResourcePattern { resource_type, name, .. } in patterns {
-        if name.is_empty() {
-            bail!("the name of a resource must not be empty: use * for all");
-        }
-        if *resource_type == ResourceType::Topic && *name != "*" && !name.bytes().all(is_legal) {
-            bail!(
-                "{name:?} is not valid in a topic name: repeat --topic for each topic, and use * only at the end"
-            );
-        }
-    }
-    Ok(())
+    check_principal(who).map_err(Error::msg)?;
+    let check = |it: &ResourcePattern<'_>| check_resource(it.resource_type, it.pattern_type, it.name);
+    patterns.iter().try_for_each(check).map_err(Error::msg)
 }
 
 /// A resource pattern from the command line.
@@ -277,9 +261,21 @@ impl<'a> ResourcePattern<'a> {
         }
     }
 
+    /// `NAME*` also selects an entry with that literal name, which other tools can add and which could not be removed otherwise.
     fn is_of(&self, acl: &Acl) -> bool {
-        (self.resource_type, self.pattern_type, self.name)
-            == (acl.resource_type, acl.pattern_type, &acl.resource)
+        self.resource_type == acl.resource_type
+            && self.notation() == notation(acl.pattern_type, &acl.resource)
+    }
+
+    fn notation(&self) -> String {
+        notation(self.pattern_type, self.name)
+    }
+}
+
+fn notation(pattern_type: PatternType, name: &str) -> String {
+    match pattern_type {
+        PatternType::Literal => name.to_owned(),
+        PatternType::Prefixed => format!("{name}*"),
     }
 }
 
@@ -301,7 +297,6 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
         }
         AclCommand::Add { who, principal_group, allow, deny, resources, host } => {
             let who = who.or(principal_group).expect("the parser requires one of them");
-            warn_if_group_is_meant(&who);
             check_effect(&who, &resources.patterns())?;
             let acls = entries(&who, (&allow, &deny), &resources.patterns(), &host);
             if acls.is_empty() {
@@ -363,7 +358,6 @@ pub fn entries(
 async fn find(which: &AclFilterArgs, session: &Session) -> Result<Vec<Acl>> {
     let mut filter = AclFilter::all();
     if let Some(who) = which.principal() {
-        warn_if_group_is_meant(who);
         filter = filter.principal(who);
     }
     let patterns = which.resources.patterns();
@@ -371,13 +365,18 @@ async fn find(which: &AclFilterArgs, session: &Session) -> Result<Vec<Acl>> {
         return Ok(session.admin().list_acls(&filter).await?);
     }
     let mut acls = Vec::new();
-    for ResourcePattern { resource_type, pattern_type, name } in patterns {
-        let filter = filter.clone().resource_type(resource_type);
-        let filter = match pattern_type {
-            PatternType::Literal => filter.counting_for(name),
-            PatternType::Prefixed => filter.named(name).pattern_type(pattern_type),
-        };
-        acls.extend(session.admin().list_acls(&filter).await?);
+    for pattern in patterns {
+        let filter = filter.clone().resource_type(pattern.resource_type);
+        acls.extend(match pattern.pattern_type {
+            PatternType::Literal => session.admin().list_acls(&filter.counting_for(pattern.name)).await?,
+            PatternType::Prefixed => session
+                .admin()
+                .list_acls(&filter)
+                .await?
+                .into_iter()
+                .filter(|acl| pattern.is_of(acl))
+                .collect(),
+        });
     }
     acls.sort();
     acls.dedup();
@@ -397,9 +396,9 @@ async fn remove(which: &AclFilterArgs, all: bool, yes: bool, session: &mut Sessi
     if acls.is_empty() {
         bail!(NotFound("no ACL matches: `ottla acl list` shows all ACLs".to_owned()));
     }
-    for one in patterns.iter().filter(|one| !acls.iter().any(|acl| one.is_of(acl))) {
-        let star = if one.pattern_type == PatternType::Prefixed { "*" } else { "" };
-        remark(&format!("ottla: no ACL matches {} {}{star}", one.resource_type.name(), one.name));
+    if let Some(one) = patterns.iter().find(|one| !acls.iter().any(|acl| one.is_of(acl))) {
+        let (kind, name) = (one.resource_type.name(), one.notation());
+        bail!(NotFound(format!("no ACL matches {kind} {name}, so none was removed")));
     }
     // If the command is interrupted, no grant has lost the denial that limits it.
     acls.sort_by_key(|acl| acl.permission == Permission::Deny);
@@ -435,13 +434,12 @@ pub struct Row<'a> {
 
 impl Row<'_> {
     pub fn of(acl: &Acl) -> Row<'_> {
-        let star = if acl.pattern_type == PatternType::Prefixed { "*" } else { "" };
         Row {
             principal: &acl.principal,
             permission: acl.permission.name(),
             operation: acl.operation.name(),
             resource_type: acl.resource_type.name(),
-            resource: format!("{}{star}", acl.resource),
+            resource: notation(acl.pattern_type, &acl.resource),
             pattern_type: acl.pattern_type.name(),
             host: &acl.host,
             result: None,
@@ -463,6 +461,7 @@ fn show(acls: &[Acl], empty: &str, session: &mut Session) -> Result<()> {
         Column::new("resource_type", "WITH"),
         Column::new("resource", "NAME"),
         Column::new("host", "FROM"),
+        Column::new("pattern_type", "PATTERN"),
     ];
     Ok(session.out.rows(&columns, &rows, empty)?)
 }

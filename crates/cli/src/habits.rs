@@ -12,7 +12,6 @@ use clap::{Arg, Command, CommandFactory, Parser};
 
 use crate::failure::shell_word;
 use crate::options::{Command as OurCommand, Options};
-use crate::output::remark;
 use crate::{arguments, help};
 use table::{COMMANDS, ELSEWHERE, OPTIONS, WITHOUT_ARGUMENTS};
 
@@ -22,7 +21,7 @@ use table::{COMMANDS, ELSEWHERE, OPTIONS, WITHOUT_ARGUMENTS};
 /// A habit that would mean something else here, with what to say instead.
 pub fn parse() -> Result<Options> {
     let refusal = match Options::try_parse() {
-        Ok(options) => return Ok(with_key_warning(options)),
+        Ok(options) => return refuse_key_as_separator(options),
         Err(refusal) => refusal,
     };
     let words: Option<Vec<String>> = std::env::args_os().map(|word| word.into_string().ok()).collect();
@@ -34,36 +33,33 @@ pub fn parse() -> Result<Options> {
         let mut options =
             Options::try_parse_from(line.clone()).unwrap_or_else(|error| help::exit(&error, line));
         if let OurCommand::Produce(args) = &mut options.command {
-            // rpk has some of the same options, and the same partitioner as Ottla.
-            args.has_kcat_options = !words.windows(2).any(|pair| pair == ["topic", "produce"])
-                && words
-                    .iter()
-                    .any(|word| ["-P", "-t", "-K", "-Z", "-z", "-F", "-X"].contains(&name_and_value(word).0));
+            // rpk, whose partitioner is the same as Ottla's, has neither of these options.
+            args.has_kcat_options = words.iter().any(|word| ["-P", "-K"].contains(&name_and_value(word).0));
         }
-        return Ok(with_key_warning(options));
+        return refuse_key_as_separator(options);
     }
     help::exit(&refusal, std::env::args_os())
 }
 
 /// In kcat and rpk, `-k` is the key. Here it is the separator, and stays so.
-fn with_key_warning(options: Options) -> Options {
+fn refuse_key_as_separator(options: Options) -> Result<Options> {
     let (separator, effect, purpose) = match &options.command {
         OurCommand::Produce(args) => {
-            (&args.key_separator, "splits each line into key and value at", "set the key")
+            (&args.key_separator, "split each line into key and value at", "set the key")
         }
         OurCommand::Consume(args) => {
-            (&args.key_separator, "separates each printed key from its value by", "filter by key")
+            (&args.key_separator, "separate each printed key from its value by", "filter by key")
         }
-        _ => return options,
+        _ => return Ok(options),
     };
     let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
     if let Some(separator) = separator.as_deref().filter(|separator| is_meant_as_key(separator, &words)) {
-        remark(&format!(
-            "warning: -k means --key-separator, so it {effect} {separator:?}; to {purpose}, use --key {}",
-            shell_word(separator)
-        ));
+        let word = shell_word(separator);
+        bail!(
+            "-k means --key-separator, so it would {effect} {separator:?}: to {purpose}, use --key {word}; for such a separator, use --key-separator {word}"
+        );
     }
-    options
+    Ok(options)
 }
 
 /// Whether a separator has letters or digits, and no option that can only mean a separator has given it.

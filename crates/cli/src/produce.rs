@@ -1,6 +1,7 @@
 //! `ottla produce`: sends records.
 
 mod checks;
+mod damage;
 mod encoding;
 mod input;
 mod json;
@@ -10,7 +11,7 @@ mod topic_settings;
 mod transaction;
 
 use std::collections::VecDeque;
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Seek as _, SeekFrom};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -22,7 +23,7 @@ use futures_util::FutureExt as _;
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::times;
 use ottla_admin::units;
-use ottla_client_sdk::{Acks, Compression, Delivery, Error, ErrorCode, Receipt, Record};
+use ottla_client_sdk::{Acks, Compression, Delivery, Error, ErrorCode, Partitioner, Receipt, Record};
 use ottla_protocol::text::counted_as;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
@@ -30,13 +31,15 @@ use tokio::time::{Instant, timeout};
 use crate::arguments::{self, setting};
 use crate::failure::{UNHEALTHY, did_you_mean, meant_by};
 use crate::output::remark;
+use crate::platform;
 use crate::progress::Progress;
 use crate::session::{SLOW_AFTER, Session, interrupted, stopped};
 use checks::Checks;
 use encoding::{Encoding, EncodingArgs};
 use input::Input;
 use json::JsonReader;
-pub use partitioner::{PartitionerArg, ignored_partitioner};
+use lines::Lines;
+pub use partitioner::{PartitionerArg, configured_partitioner};
 pub use topic_settings::TopicSettings;
 pub use transaction::{abort_cause, until_visible};
 
@@ -76,7 +79,7 @@ pub struct ProduceArgs {
     /// Sends each file as one record
     #[arg(long, conflicts_with = "key_separator")]
     whole: bool,
-    /// Sends lines byte for byte: keeps carriage returns, a byte order mark and trailing blank lines, and does not decode UTF-16
+    /// Sends lines byte for byte: keeps carriage returns, a byte order mark and trailing blank lines, and does not decode UTF-16. Also accepts records that look damaged
     #[arg(long)]
     exact: bool,
     /// The key for all records
@@ -89,21 +92,26 @@ pub struct ProduceArgs {
     /// Adds a header to all records; can be repeated
     #[arg(short = 'H', long, value_name = "KEY=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
-    /// Sends an empty value as null, which deletes the key on a compacted topic
+    /// Sends an empty value, or a JSON record without one, as null, which deletes the key on a compacted topic
     #[arg(long)]
     tombstones: bool,
     /// Writes all records to this partition; by default the partitioner chooses one
     #[arg(short, long)]
     partition: Option<i32>,
-    /// How keys are mapped to partitions; use the same as the topic's other producers. Overrides the partitions in --json input [default: murmur2_random]
+    /// How keys are mapped to partitions; use the same as the topic's other producers. Overrides the partitions in --json input [default: the one in --command-config, or murmur2_random]
     #[arg(long, value_name = "NAME", value_enum, ignore_case = true)]
     partitioner: Option<PartitionerArg>,
     /// Whether the command line was translated from kcat's.
     #[arg(skip)]
     pub has_kcat_options: bool,
+    #[arg(skip)]
+    chosen_partitioner: Partitioner,
     /// The timestamp for all records, in milliseconds since 1970 or as a time such as 2026-01-31T12:00:00Z; now by default
     #[arg(long, value_name = "TIME", value_parser = times::parse_timestamp)]
     timestamp: Option<i64>,
+    /// Sends records even if they are older than the topic's retention, which deletes them at its next check
+    #[arg(long)]
+    allow_expired: bool,
     /// Maximum number of records per second
     #[arg(long, value_name = "COUNT", value_parser = units::parse_rate)]
     rate: Option<u64>,
@@ -220,10 +228,8 @@ pub async fn run(mut args: ProduceArgs, session: &mut Session) -> Result<ExitCod
     }
     args.encoding = args.schemas.start(session).await?;
     let mut options = session.producer(args.acks.into()).compression(args.compression.into());
-    options = options.partitioner(args.partitioner.map(Into::into).unwrap_or_default());
-    if let Some(warning) = partitioner::warning(&args, session.partitioner.as_deref()) {
-        remark(&format!("warning: {warning}"));
-    }
+    args.chosen_partitioner = partitioner::choose(&args, session.partitioner.as_deref())?;
+    options = options.partitioner(args.chosen_partitioner);
     if args.whole {
         // The largest file has to fit, with some overhead.
         let sizes = args.files.iter().filter_map(|path| std::fs::metadata(path).ok()).map(|file| file.len());
@@ -318,10 +324,11 @@ async fn send_all(
     if args.files.is_empty() && std::io::stdin().is_terminal() {
         remark("Enter one record per line, and press Ctrl-D to finish.");
     }
+    let mut checks = Checks::new(args, &session.client);
+    check_files(args, &mut checks).await?;
     let progress = Progress::of_files(&args.files);
     let mut progress = if args.verbose { progress.beside_data() } else { progress };
     let mut limiter = args.rate.map(RateLimiter::at_most);
-    let mut checks = Checks::new(args, &session.client);
     for input in Input::open(&args.files)? {
         if args.whole {
             let value = input.whole().await?;
@@ -345,15 +352,8 @@ async fn send_all(
                 break;
             }
             progress.add(lines.take_read_bytes());
-            let is_json = args.json || (args.encoding.has_value() && !args.tombstones);
-            if is_json && !args.exact && lines.line().trim_ascii().is_empty() {
-                continue;
-            }
-            let where_from = || format!("{}, line {}", lines.name(), lines.number());
-            let parsed =
-                if args.json { json.read(args, &lines) } else { parse(args, lines.line()).map(Some) };
-            let Some(parsed) = parsed.with_context(where_from)? else { continue };
-            checks.check_line(&lines, &parsed);
+            let where_from = || location(&lines);
+            let Some(parsed) = read(args, &mut json, &lines).with_context(where_from)? else { continue };
             if let Some(limiter) = &mut limiter {
                 limiter.wait().await;
             }
@@ -363,6 +363,65 @@ async fn send_all(
     }
     checks.end();
     Ok(())
+}
+
+/// Checks input that can be read twice before any of it is sent. Plain lines can only be refused if they are damaged, and a
+/// transaction is aborted anyway.
+async fn check_files(args: &ProduceArgs, checks: &mut Checks<'_>) -> Result<()> {
+    let is_structured = args.json || args.key_separator.is_some() || args.encoding.has_value();
+    let stdin = platform::stdin_file()
+        .ok()
+        .filter(|it| args.files.is_empty() && it.metadata().is_ok_and(|it| it.is_file()));
+    if !is_structured
+        || args.whole
+        || args.transaction
+        || stdin.is_none() && !input::are_regular_files(&args.files)
+    {
+        return Ok(());
+    }
+    let start = stdin.as_ref().map(|mut file| file.stream_position()).transpose()?;
+    for input in Input::open(&args.files)? {
+        let (mut lines, mut json) = (input.lines(args.exact).await?, JsonReader::default());
+        while lines.advance().await? {
+            let where_from = || format!("nothing was sent: {}", location(&lines));
+            if let Some(mut parsed) = read(args, &mut json, &lines).with_context(where_from)? {
+                prepare(args, &mut parsed, checks).await.with_context(where_from)?;
+            }
+        }
+        json.end(&lines)?;
+    }
+    if let Some((mut file, start)) = stdin.zip(start) {
+        file.seek(SeekFrom::Start(start))?;
+    }
+    Ok(())
+}
+
+fn location(lines: &Lines) -> String {
+    format!("{}, line {}", lines.name(), lines.number())
+}
+
+/// The record that ends on the current line, if any.
+fn read(args: &ProduceArgs, json: &mut JsonReader, lines: &Lines) -> Result<Option<ParsedRecord>> {
+    let is_json = args.json || (args.encoding.has_value() && !args.tombstones);
+    if is_json && !args.exact && lines.line().trim_ascii().is_empty() {
+        return Ok(None);
+    }
+    let parsed = if args.json { json.read(args, lines)? } else { Some(parse(args, lines.line())?) };
+    if let Some(parsed) = parsed.as_ref().filter(|_| !args.exact) {
+        damage::check(args, lines.line(), parsed)?;
+    }
+    Ok(parsed)
+}
+
+/// Applies the options to a record, and checks the result.
+async fn prepare(args: &ProduceArgs, parsed: &mut ParsedRecord, checks: &mut Checks<'_>) -> Result<()> {
+    if args.tombstones && parsed.value.as_ref().is_some_and(Vec::is_empty) {
+        parsed.value = None;
+    }
+    parsed.key = args.key.clone().map(String::into_bytes).or(parsed.key.take());
+    args.encoding.encode(parsed)?;
+    parsed.partition.take_if(|_| args.partitioner.is_some() || args.partition.is_some());
+    checks.before_send(parsed).await
 }
 
 /// Limits the number of records per second, evenly.
@@ -433,13 +492,7 @@ async fn send(
     deliveries: &mut Deliveries,
     session: &mut Session,
 ) -> Result<()> {
-    if args.tombstones && parsed.value.as_ref().is_some_and(Vec::is_empty) {
-        parsed.value = None;
-    }
-    parsed.key = args.key.clone().map(String::into_bytes).or(parsed.key);
-    args.encoding.encode(&mut parsed)?;
-    parsed.partition.take_if(|_| args.partitioner.is_some() || args.partition.is_some());
-    checks.before_send().await?;
+    prepare(args, &mut parsed, checks).await?;
     if deliveries.is_unconfirmed
         && let Some(refusal) = checks.certain_refusal(&parsed).await
     {
@@ -473,7 +526,7 @@ async fn send(
     deliveries.sent += u64::from(queued.is_ok());
     checks.report_creation().await;
     queued?;
-    checks.after_send(&parsed).await;
+    checks.after_send(&parsed);
     if deliveries.pending.len() >= DELIVERIES_MAX {
         deliveries.wait_for_acks(DELIVERIES_MAX / 2, args.verbose, session).await;
     }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
+use ottla_admin::principals::check_quota_entity;
 use ottla_admin::units::{self, per_second};
 use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
 use serde_json::{Value, json};
@@ -166,11 +167,6 @@ pub fn mutation_rate(text: &str) -> Result<f64, String> {
     positive(per_second(text))
 }
 
-/// Such a name could be taken for the wildcard of `ottla acl`, and would silently limit nobody.
-pub fn is_pattern(name: &str) -> bool {
-    name.ends_with('*') && !name.contains('=')
-}
-
 fn positive(text: &str) -> Result<f64, String> {
     let number = text.parse().ok().filter(|number: &f64| number.is_finite() && *number > 0.0);
     number.ok_or_else(|| "expected a number greater than 0".to_owned())
@@ -256,10 +252,8 @@ pub async fn run(command: QuotaCommand, session: &mut Session) -> Result<ExitCod
 }
 
 async fn set(who: EntityArgs, limits: &LimitArgs, session: &mut Session) -> Result<()> {
-    if who.user.iter().chain(&who.client_id).any(|name| is_pattern(name)) {
-        bail!("* is not a wildcard here: use a full name, --default-user or --default-client-id");
-    }
     let entity = who.entity()?;
+    check_quota_entity(&entity, "--default-user or --default-client-id").map_err(anyhow::Error::msg)?;
     let given = [
         (KindArg::Produce, limits.produce),
         (KindArg::Fetch, limits.fetch),
@@ -283,8 +277,10 @@ async fn delete(entity: &QuotaEntity, only: &[KindArg], session: &mut Session) -
         let is_selected = only.is_empty() || only.iter().any(|kind| kind.key() == quota.key);
         is_selected && parts(&quota.entity) == parts(entity)
     });
-    if quotas.is_empty() {
-        bail!(NotFound(format!("{entity}: no such quota is set: `ottla quota list` shows all quotas")));
+    if quotas.is_empty() || only.iter().any(|kind| quotas.iter().all(|quota| quota.key != kind.key())) {
+        bail!(NotFound(format!(
+            "{entity}: no such quota is set, so none was deleted: `ottla quota list` shows all quotas"
+        )));
     }
     let keys: Vec<QuotaKey> = quotas.iter().map(|quota| quota.key).collect();
     session.admin().delete_quotas(entity, &keys).await?;

@@ -5,6 +5,7 @@
 //! [`route`] decides what happens to each record.
 
 mod checkpoint;
+mod current_values;
 mod duplicates;
 mod plan;
 mod reader;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use clap::Args;
 use ottla_admin::offset_spec::{OffsetSpec, parse_offset_spec};
-use ottla_admin::{replay_progress, units};
+use ottla_admin::{omissions, replay_progress, units};
 use ottla_client_sdk::{Error, ErrorCode};
 use ottla_protocol::text::{counted, counted_as};
 use serde_json::json;
@@ -65,7 +66,7 @@ pub struct ReplayArgs {
     #[arg(short, long, value_parser = arguments::partitions)]
     partitions: Option<Partitions>,
     /// How keys are mapped to partitions if no header names a partition. If given, it also applies to dead
-    /// letters whose original partition does not exist [default: murmur2_random]
+    /// letters whose original partition does not exist [default: the one in --command-config, or murmur2_random]
     #[arg(long, value_name = "NAME", value_enum, ignore_case = true)]
     partitioner: Option<PartitionerArg>,
     /// Lets the partitioner place all records, even those whose headers name a partition
@@ -84,6 +85,12 @@ pub struct ReplayArgs {
     /// Resets the progress in the selected range, so that its records are sent again
     #[arg(long)]
     again: bool,
+    /// Sends records to a compacted topic even if they replace newer values or restore deleted keys
+    #[arg(long)]
+    overwrite: bool,
+    /// Sends records even if the destination would certainly receive them twice
+    #[arg(long)]
+    allow_duplicates: bool,
     /// Marks records that cannot be replayed as done; by default every run retries them and exits with 1
     #[arg(long)]
     skip_unusable: bool,
@@ -116,7 +123,7 @@ pub async fn run(args: ReplayArgs, session: &mut Session) -> Result<ExitCode> {
             "the destination must differ from the source, or each run would replay the output of the previous one"
         );
     }
-    let mut topics = Topics::new(session.admin());
+    let mut topics = Topics::new(&session.client);
     let source = topics.require(&args.source).await?;
     if let Some(into) = destination {
         topics.require(into).await?;
@@ -128,7 +135,9 @@ pub async fn run(args: ReplayArgs, session: &mut Session) -> Result<ExitCode> {
     // If this returned a broken pipe, the command would exit with 0 without having sent anything.
     let shown = plan.show(&args, &mut session.out);
     session.out.close_on_error(shown);
-    plan.warn(&args, &router.topics, session.partitioner.as_deref());
+    if !args.allow_duplicates {
+        plan.duplicates.check()?;
+    }
     let is_filter_suspect = router.report_search() && !args.trust_filter;
     let code = |unusable: u64| match is_filter_suspect || (unusable > 0 && !args.skip_unusable) {
         true => ExitCode::from(UNHEALTHY),
@@ -149,7 +158,9 @@ pub async fn run(args: ReplayArgs, session: &mut Session) -> Result<ExitCode> {
     let mut totals = Totals::default();
     let sent = send::run(&args, &plan, &mut router, &mut totals, session).await;
     let is_finished = matches!(sent, Ok(true));
-    report(&args, &plan, &totals, is_finished && code(totals.unusable) == ExitCode::SUCCESS, session);
+    let is_complete =
+        is_finished && code(totals.unusable) == ExitCode::SUCCESS && omissions::of_process().is_empty();
+    report(&args, &plan, &totals, is_complete, session);
     if !is_finished && totals.has_started {
         let without = if args.again { " without --again" } else { "" };
         remark(&match router.topics.find_deleted(plan.destinations()).await {

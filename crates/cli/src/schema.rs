@@ -7,15 +7,15 @@ mod show;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
-use ottla_admin::lookups::PATIENCE;
-use ottla_admin::names::{nearest, nearest_subject};
+use ottla_admin::misspellings;
+use ottla_admin::names::nearest_subject;
 use ottla_admin::schemas::{Compatibility, LEVELS, Registered, Registry, RegistryError, Verdict};
 use serde_json::json;
 
 use crate::failure::{Failures, UNHEALTHY, did_you_mean, exit_code, is_broken_pipe, tell_with_name};
-use crate::output::{OutputWriter, remark};
+use crate::output::OutputWriter;
 use crate::session::{confirm, connect};
 use crate::settings::Settings;
 use file::FileArgs;
@@ -62,7 +62,7 @@ pub enum SchemaCommand {
     #[command(after_help = "Examples:
   ottla schema check orders-value order.avsc
 
-A valid schema for a subject that does not exist yet passes. An invalid schema has exit code 2, and other failures 3 to 5.")]
+A valid schema for a subject that does not exist yet passes, unless the name looks like a misspelling of an existing subject. That and an invalid schema have exit code 2, and other failures 3 to 5.")]
     Check {
         #[command(flatten)]
         file: FileArgs,
@@ -93,6 +93,9 @@ full: both. Each compares with the latest version, and with -transitive with all
         /// Removes the subject's own settings, so that it follows the default
         #[arg(long, requires = "subject", conflicts_with = "set")]
         unset: bool,
+        /// Accepts a new subject whose name resembles an existing one
+        #[arg(long, requires = "subject")]
+        new: bool,
     },
 }
 
@@ -147,7 +150,10 @@ pub async fn run(command: SchemaCommand, settings: &Settings, out: &mut OutputWr
         SchemaCommand::Check { file, version } => return check(&file, version, &registry, out).await,
         SchemaCommand::Infer(_) => unreachable!("it has been handled"),
         SchemaCommand::Delete(args) => delete(args, &registry, out).await,
-        SchemaCommand::Compatibility { subject, set, unset } => {
+        SchemaCommand::Compatibility { subject, set, unset, new } => {
+            if let Some(subject) = &subject {
+                refuse_misspelling(subject, new || unset, &registry).await?;
+            }
             compatibility(subject.as_deref(), set, unset, &registry, out).await
         }
     };
@@ -189,15 +195,8 @@ impl SchemaCommand {
 
 async fn register(file: &FileArgs, registry: &Registry, out: &mut OutputWriter) -> Result<()> {
     let (subject, source) = (&file.subject, file.source(registry).await?);
+    refuse_misspelling(subject, file.new, registry).await?;
     let Registered { id, version, is_new } = registry.register(subject, &source, file.normalize).await?;
-    // Under a misspelled subject, the schema has passed no compatibility check.
-    if is_new
-        && version == 1
-        && let Ok(Ok(subjects)) = tokio::time::timeout(PATIENCE, registry.subjects(false)).await
-        && let Some(meant) = nearest(subject, subjects.iter().map(String::as_str))
-    {
-        remark(&format!("warning: subject {subject} is new{}", did_you_mean(Some(&meant))));
-    }
     let result = if is_new { "registered" } else { "unchanged" };
     let row = json!({"subject": subject, "version": version, "id": id, "type": source.kind.name(), "result": result});
     Ok(out.done(&row, &format!("subject {subject}: {result}, version {version}, id {id}"))?)
@@ -212,7 +211,7 @@ async fn check(
     let subject = &file.subject;
     let verdict = registry.check(subject, &file.source(registry).await?, version, file.normalize).await?;
     if matches!(verdict, Verdict::NewSubject) {
-        warn_if_misspelled(subject, registry).await;
+        refuse_misspelling(subject, file.new, registry).await?;
     }
     // The verdict stands without it: reading the level may need another right.
     let level = registry.compatibility(Some(subject)).await.ok().map(|found| found.level);
@@ -232,11 +231,12 @@ async fn check(
     Ok(if is_compatible { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
-/// For commands that accept a subject that does not exist yet.
-async fn warn_if_misspelled(subject: &str, registry: &Registry) {
-    if let Some(meant) = nearest_subject(registry, subject).await {
-        remark(&format!("warning: subject {subject} does not exist{}", did_you_mean(Some(&meant))));
+/// Under a misspelled subject, a schema would be compared with nothing, and a level would apply to nothing.
+async fn refuse_misspelling(subject: &str, is_new: bool, registry: &Registry) -> Result<()> {
+    if !is_new && let Some(meant) = misspellings::of_subject(registry, subject).await? {
+        bail!("subject {subject} does not exist{} For a new subject, use --new", did_you_mean(Some(&meant)));
     }
+    Ok(())
 }
 
 async fn delete(args: DeleteArgs, registry: &Registry, out: &mut OutputWriter) -> Result<()> {
@@ -276,9 +276,6 @@ async fn compatibility(
         }
         None => registry.compatibility(subject).await?,
     };
-    if let Some(subject) = subject {
-        warn_if_misspelled(subject, registry).await;
-    }
     let whose = subject.map_or("default".to_owned(), |subject| format!("subject {subject}"));
     let sentence = format!("{whose}: {level}{}", if is_inherited { " (the default)" } else { "" });
     Ok(out.done(&json!({"subject": subject, "level": level, "inherited": is_inherited}), &sentence)?)

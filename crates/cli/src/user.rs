@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use ottla_admin::names::nearest;
-use ottla_admin::users;
+use ottla_admin::{principals, users};
 use ottla_client_sdk::{Admin, ScramMechanism};
 use serde::Serialize;
 use serde_json::json;
@@ -106,6 +106,7 @@ pub async fn run(command: UserCommand, session: &mut Session) -> Result<ExitCode
     match command {
         UserCommand::Create(mut args) => {
             args.name = meant(&args.name, &session.admin()).await?;
+            principals::check_new_user(&args.name).map_err(anyhow::Error::msg)?;
             if find(&args.name, &session.admin()).await?.is_some() {
                 bail!("user {0} already exists: `ottla user password {0}` changes the password", args.name);
             }

@@ -3,6 +3,7 @@
 mod apply;
 mod audit;
 mod cluster;
+mod console_forms;
 mod consume;
 mod failover;
 mod find;
@@ -41,7 +42,7 @@ use serde_json::{Value, json};
 #[test]
 fn what_is_consumed_as_json_can_be_produced_again() {
     let broker = Broker::start_default();
-    said(&broker, &["topic", "create", "first", "second", "--partitions", "2"]);
+    said(&broker, &["topic", "create", "first", "second", "--partitions", "2", "-c", "retention.ms=-1"]);
     let given = [
         json!({"partition": 0, "key": "k", "value": "v", "timestamp_ms": 5, "headers": [{"key": "h", "value": "x"}, {"key": "h", "value": null}, {"key": {"base64": "/w=="}, "value": ""}]}),
         json!({"partition": 0, "key": null, "value": null, "timestamp_ms": 6, "headers": []}),
@@ -117,7 +118,7 @@ fn records_are_sent_though_nobody_reads_where_they_went() {
 #[test]
 fn reading_begins_and_ends_where_it_is_told_to() {
     let broker = Broker::start_default();
-    said(&broker, &["topic", "create", "t"]);
+    said(&broker, &["topic", "create", "t", "-c", "retention.ms=-1"]);
     let lines: String =
         (0..10).map(|n| format!("{{\"value\": \"{n}\", \"timestamp_ms\": {}}}\n", 1000 * n)).collect();
     said_with(&broker, &["produce", "t", "--json"], lines.as_bytes());

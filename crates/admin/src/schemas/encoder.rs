@@ -10,8 +10,6 @@ pub struct Encoder {
     pub subject: String,
     pub version: i32,
     pub id: i32,
-    /// Serializers would run rules on each record, which this does not.
-    pub skips_rules: bool,
     schema: Schema,
     message: Option<String>,
 }
@@ -33,10 +31,7 @@ impl Encoder {
         }
         let schema = references::parse(registry, &found.source, references::context(&found.subject)).await?;
         let (subject, message) = (subject.to_owned(), message.map(str::to_owned));
-        let lists = ["domainRules", "encodingRules"].map(|key| found.rule_set[key].as_array());
-        let skips_rules =
-            lists.into_iter().flatten().flatten().any(|it| it["disabled"] != true && it["mode"] != "READ");
-        Ok(Encoder { subject, version: found.version, id: found.id, skips_rules, schema, message })
+        Ok(Encoder { subject, version: found.version, id: found.id, schema, message })
     }
 
     /// A key or value that begins with the schema's id.

@@ -10,6 +10,7 @@ use ottla_admin::apply::{
     WantedUser,
 };
 use ottla_admin::configs::in_unit_of;
+use ottla_admin::principals::is_pattern;
 use ottla_admin::schemas::{Reference, SchemaType, Source as SchemaSource};
 use ottla_client_sdk::{Acl, QuotaEntity, QuotaKey, QuotaName, ResourceType};
 
@@ -345,9 +346,7 @@ fn acls(entry: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<()
     let is_absent = entry.flag("absent")?;
     // An ACL without effect may exist, and has to be removable.
     if !is_absent {
-        acl::check_effect(&who, &patterns).map_err(|error| {
-            entry.problem(error.to_string().replace("repeat --topic for each topic", "use a list"))
-        })?;
+        acl::check_effect(&who, &patterns).map_err(|error| entry.problem(error.to_string()))?;
         if who.starts_with("User:Group:") {
             return Err(
                 entry.problem("user: a name that begins with Group: would be a user's: use principalGroup")
@@ -379,7 +378,7 @@ pub(super) fn add_quota(
 }
 
 fn quota_name(text: &str) -> Result<QuotaName, String> {
-    if quota::is_pattern(text) {
+    if is_pattern(text) {
         return Err("* is not a wildcard here: use a full name, or \"<default>\"".to_owned());
     }
     quota::name_in(name(text)?).ok_or_else(|| "expected a name, or \"<default>\"".to_owned())

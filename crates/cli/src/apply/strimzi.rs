@@ -185,6 +185,7 @@ fn acls(rule: &Node, principal: &str, source: &Source<'_>, contents: &mut Conten
         Some("deny") => (&[][..], &operations[..]),
         Some(_) => return Err(rule.problem("type: expected allow or deny")),
     };
+    acl::check_effect(principal, &[pattern]).map_err(|error| rule.problem(error.to_string()))?;
     let host = rule.parsed("host", acl::host)?.unwrap_or_else(|| "*".to_owned());
     let entry = WantedAcl { is_absent: false, origin: source.at(rule.line) };
     format::add_acls(acl::entries(principal, (allow, deny), &[pattern], &host), &entry, contents)

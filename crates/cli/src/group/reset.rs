@@ -7,14 +7,15 @@ use clap::Args;
 use ottla_admin::error::PlanError;
 use ottla_admin::lag::Committed;
 use ottla_admin::lookups::Lookups;
-use ottla_admin::names::nearest_group;
+use ottla_admin::misspellings;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::reset::{self, Outcome, Target};
+use ottla_admin::times::refuse_short_number;
 use ottla_client_sdk::{Admin, DescribedGroup, ErrorCode, GroupType, TopicPartition};
 use serde::Serialize;
 
 use crate::arguments::{self, Partitions};
-use crate::failure::NotFound;
+use crate::failure::{NotFound, did_you_mean};
 use crate::output::{Column, remark};
 use crate::session::Session;
 
@@ -28,14 +29,14 @@ pub struct ResetArgs {
     /// A topic; may be repeated
     #[arg(short, long, value_name = "TOPIC", group = "what")]
     topic: Vec<String>,
-    /// All topics with committed offsets
+    /// All partitions of the topics with committed offsets
     #[arg(long, group = "what")]
     all_topics: bool,
     /// Only these partitions, for example 0,3 or 0-5
     #[arg(short, long, value_parser = arguments::partitions)]
     partitions: Option<Partitions>,
     /// The offset or time to reset to
-    #[arg(long, value_name = "POSITION", group = "where", allow_hyphen_values = true, value_parser = parse_offset_spec, long_help = format!("The offset or time to reset to. It can be {OFFSET_SPEC_FORMS}"))]
+    #[arg(long, value_name = "POSITION", group = "where", allow_hyphen_values = true, value_parser = position, long_help = format!("The offset or time to reset to. It can be {OFFSET_SPEC_FORMS}"))]
     to: Option<OffsetSpec>,
     /// Shifts the offsets by this number; a negative number moves them back
     #[arg(long, value_name = "COUNT", group = "where", allow_hyphen_values = true)]
@@ -43,9 +44,19 @@ pub struct ResetArgs {
     /// Creates a share group if the group does not exist
     #[arg(long)]
     share: bool,
+    /// Creates the group even if its id resembles that of an existing one
+    #[arg(long)]
+    new: bool,
     /// Only shows what would be changed
     #[arg(short = 'N', long)]
     dry_run: bool,
+}
+
+fn position(text: &str) -> Result<OffsetSpec, String> {
+    if text.starts_with('@') {
+        refuse_short_number(text)?;
+    }
+    parse_offset_spec(text)
 }
 
 /// A partition whose offset is set.
@@ -70,6 +81,15 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     let (group, is_new_group) = match admin.describe_group(&args.group).await {
         // A group is created by its first offset.
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+            if !args.new
+                && let Some(meant) = misspellings::of_group(&admin, &args.group).await
+            {
+                bail!(
+                    "group {:?} does not exist{} To create it, use --new",
+                    args.group,
+                    did_you_mean(Some(&meant))
+                );
+            }
             let mut group = DescribedGroup::default();
             group.id.clone_from(&args.group);
             group.group_type = if args.share { GroupType::Share } else { GroupType::Classic };
@@ -99,7 +119,9 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     for (place, committed, outcome) in &plan.partitions {
         let (new, lag) = match *outcome {
             Outcome::Set { offset, lag } => (offset, lag),
-            Outcome::NothingToShift => bail!("{place}: there is no committed offset to shift: use --to"),
+            Outcome::NothingToShift => bail!(
+                "{place}: there is no committed offset to shift: use --to, or leave it out with --partitions"
+            ),
             Outcome::Unanswered => continue,
         };
         let (topic, partition) = (place.topic.to_string(), place.partition);
@@ -115,13 +137,16 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
         });
     }
     plan.remarks.iter().for_each(|text| remark(&format!("ottla: {text}")));
-    // Before the group is among those that exist.
-    let creation = if is_new_group { Some(creation(&args, &admin).await) } else { None };
     if !args.dry_run {
         reset::apply(&admin, &group, &plan.offsets()).await?;
     }
-    if let Some(creation) = creation {
-        remark(&creation);
+    if is_new_group {
+        let what = if args.dry_run {
+            "does not exist, and would be created"
+        } else {
+            "did not exist, and was created"
+        };
+        remark(&format!("ottla: group {:?} {what}", args.group));
     }
     let columns = [
         Column::new("topic", "TOPIC"),
@@ -138,28 +163,21 @@ pub async fn run(args: ResetArgs, session: &mut Session) -> Result<()> {
     Ok(())
 }
 
-/// Says that the group is new, since a mistyped id would leave the group that was meant as it is.
-async fn creation(args: &ResetArgs, admin: &Admin) -> String {
-    let meant = nearest_group(admin, &args.group).await.map(|id| format!("; did you mean {id:?}?"));
-    let what =
-        if args.dry_run { "does not exist, and would be created" } else { "did not exist, and was created" };
-    format!("ottla: group {:?} {what}{}", args.group, meant.unwrap_or_default())
-}
-
 async fn places(args: &ResetArgs, admin: &Admin, committed: &Committed) -> Result<BTreeSet<TopicPartition>> {
     let mut places = BTreeSet::new();
     if args.all_topics {
-        places.extend(committed.keys().cloned());
+        places =
+            reset::whole_topics(&mut Lookups::complete(admin), committed.keys().cloned().collect()).await?;
         if let Some(Partitions(indexes)) = args.partitions.as_ref().filter(|_| !places.is_empty()) {
             places.retain(|place| indexes.contains(&place.partition));
             let mut vain = indexes.clone();
             vain.retain(|index| !places.iter().any(|place| place.partition == *index));
-            let lack =
-                format!("group {} has no offsets for partitions {}", args.group, Partitions(vain.clone()));
-            if places.is_empty() {
-                bail!(NotFound(format!("{lack}: `ottla group describe` lists its offsets")));
-            } else if !vain.is_empty() {
-                remark(&format!("ottla: {lack}"));
+            if !vain.is_empty() {
+                bail!(NotFound(format!(
+                    "the topics of group {} have no partitions {}: `ottla group describe` lists its offsets",
+                    args.group,
+                    Partitions(vain)
+                )));
             }
         }
     }

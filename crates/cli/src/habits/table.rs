@@ -315,7 +315,14 @@ pub(super) const OPTIONS: &[(&str, &[&str], Meaning)] = &[
             Err(_) => Err("use an offset, --to beginning or --to end"),
         }),
     ),
-    (RESET, &["--to-datetime"], Renamed("--to")),
+    (
+        RESET,
+        &["--to-datetime"],
+        Value(|time, _| match time.parse::<i64>() {
+            Ok(_) => Err("use a time such as 2026-01-31T12:00:00Z, or --to OFFSET"),
+            Err(_) => Ok(vec![option("--to", time)]),
+        }),
+    ),
     (RESET, &["--by-duration"], Differs("use an age, such as --to 1h30m")),
     (
         RESET,

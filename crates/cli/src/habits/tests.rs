@@ -78,6 +78,7 @@ fn what_would_mean_something_else_points_to_ours() {
         group seek g --to 1622505600 => @MILLISECONDS
         group reset g --topic t:0 --to-latest => --partitions
         group reset g --topic t --to-offset -1 => use an offset
+        group reset g --topic t --to-datetime 1200 => use a time
         consume t --property print.timestamp=true => --format
         consume t -G g -e => --idle-exit
         consume t --offset 2:5 => --to POSITION

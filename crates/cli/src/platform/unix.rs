@@ -2,6 +2,7 @@
 
 use std::fs::{File, Permissions};
 use std::io;
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
@@ -16,6 +17,11 @@ pub const HOME_VARIABLE: &str = "HOME";
 
 /// Other users of this machine cannot read the file.
 const OWNER_ALONE: u32 = 0o600;
+
+/// Standard input as a file that shares its position.
+pub fn stdin_file() -> io::Result<File> {
+    io::stdin().as_fd().try_clone_to_owned().map(File::from)
+}
 
 /// Completes on SIGTERM or SIGINT. Registers the handlers when called, not when first polled.
 pub fn stop_signal() -> io::Result<impl Future<Output = ()>> {

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::windows::io::AsHandle as _;
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -9,6 +10,11 @@ use tokio::signal::windows::{ctrl_break, ctrl_c};
 
 /// The variable that names the user's home directory.
 pub const HOME_VARIABLE: &str = "USERPROFILE";
+
+/// Standard input as a file that shares its position.
+pub fn stdin_file() -> io::Result<File> {
+    io::stdin().as_handle().try_clone_to_owned().map(File::from)
+}
 
 /// Completes on Ctrl-C or Ctrl-Break. Registers the handlers when called, not when first polled.
 pub fn stop_signal() -> io::Result<impl Future<Output = ()>> {

@@ -1,9 +1,12 @@
-//! Warnings about input that `produce` sends as it is, although the result is probably not intended. Each
-//! warning is printed once. Also predicts the refusals that a producer without acknowledgements would not learn of.
+//! Refuses records that would do harm in their topic: those that would expire at once, miss the partition of their key, or create a
+//! misspelled topic. Also predicts the refusals that a producer without acknowledgements would not learn of.
 
 use std::collections::BTreeSet;
 
+use anyhow::{Result, bail};
+use ottla_admin::key_placement::KeyPlacement;
 use ottla_admin::lookups::{PATIENCE, briefly};
+use ottla_admin::misspellings;
 use ottla_admin::names::nearest_topic;
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::times::now_ms;
@@ -13,10 +16,8 @@ use ottla_client_sdk::{Client, Error, ErrorCode, Operation, Partitioner, Str};
 use ottla_protocol::text::counted;
 use tokio::sync::OnceCell;
 
-use super::json::LIKELY_SECONDS;
-use super::lines::Lines;
 use super::{CompressionArg, ProduceArgs, TopicSettings};
-use crate::failure::did_you_mean;
+use crate::failure::{NotFound, did_you_mean};
 use crate::output::remark;
 
 /// The default of `retention.ms`, which is assumed if the topic's settings cannot be read.
@@ -31,18 +32,17 @@ const BATCH_BYTES_MIN: usize = 68;
 pub struct Checks<'a> {
     args: &'a ProduceArgs,
     client: Client,
-    /// Whether the topic was missing before the first record.
-    was_missing: bool,
-    /// Known once the first record has been sent.
+    /// Whether the topic was missing before the first record; `None` until it has been looked up.
+    was_missing: Option<bool>,
+    /// Known once the topic exists.
     partitions_count: Option<i32>,
+    placement: OnceCell<Option<KeyPlacement>>,
     settings: OnceCell<Option<TopicSettings>>,
     is_denied: OnceCell<bool>,
     /// The partitioners that agree with all lines so far. An export of a topic that librdkafka or Sarama has
     /// written is no reason for a warning.
     partitioners: Vec<Partitioner>,
     keys: BTreeSet<Vec<u8>>,
-    has_reported_age: bool,
-    has_reported_damage: bool,
 }
 
 impl<'a> Checks<'a> {
@@ -50,7 +50,8 @@ impl<'a> Checks<'a> {
         Checks {
             args,
             client: client.clone(),
-            was_missing: false,
+            was_missing: None,
+            placement: OnceCell::new(),
             partitions_count: None,
             settings: OnceCell::new(),
             is_denied: OnceCell::new(),
@@ -60,56 +61,76 @@ impl<'a> Checks<'a> {
                 Partitioner::Fnv1aRandom,
             ],
             keys: BTreeSet::new(),
-            has_reported_age: false,
-            has_reported_damage: false,
         }
-    }
-
-    /// Looks for signs that the tool which exported this record has lost data, or that its topic had more
-    /// partitions.
-    pub fn check_line(&mut self, lines: &Lines, record: &ParsedRecord) {
-        if self.args.partitioner.is_none()
-            && self.args.partition.is_none()
-            && record.partition.zip(self.partitions_count).is_some_and(|(index, count)| index >= count)
-            && !std::mem::take(&mut self.partitioners).is_empty()
-        {
-            self.report_partitions();
-        }
-        if self.has_reported_damage || self.args.exact {
-            return;
-        }
-        let headers = record.headers.iter().map(|(_, value)| value);
-        let mut parts = [&record.key, &record.value].into_iter().chain(headers).flatten();
-        let damage = if parts.any(|part| has_replacement(part)) && !is_own_export(lines.line()) {
-            "the record contains the replacement character U+FFFD, so the exporting tool has probably damaged binary data"
-        } else if self.args.key_separator.is_some() && record.value.as_deref() == Some(b"null") {
-            "the value is sent as the text \"null\", which is how Kafka's console consumer prints a tombstone"
-        } else {
-            return;
-        };
-        self.has_reported_damage = true;
-        remark(&format!(
-            "warning: {}, line {}: {damage}; export with `ottla consume --output json`, or use --exact if this is intended (reported only once)",
-            lines.name(),
-            lines.number()
-        ));
     }
 
     /// # Errors
-    /// The topic's metadata cannot be requested, which the producer would have to do next.
-    pub async fn before_send(&mut self) -> Result<(), Error> {
-        if self.partitions_count.is_none() {
-            refresh(&self.client, &[Str::from(&self.args.topic)]).await?;
-            self.was_missing = cached_topic(&self.client, &self.args.topic).is_none();
+    /// The record would do harm; or the topic's metadata cannot be requested, which the producer would have to do next.
+    pub async fn before_send(&mut self, record: &ParsedRecord) -> Result<()> {
+        if self.was_missing.is_none() {
+            self.look_up_topic().await?;
+            self.was_missing = Some(self.partitions_count.is_none());
+            let topic = &self.args.topic;
+            if self.partitions_count.is_none()
+                && let Some(meant) = misspellings::of_topic(&self.client.admin(), topic).await
+            {
+                let meant = did_you_mean(Some(&meant));
+                bail!("topic {topic} does not exist{meant} To create it, use `ottla topic create`");
+            }
+        }
+        if let Some(timestamp_ms) =
+            self.args.timestamp.or(record.timestamp_ms).filter(|_| !self.args.allow_expired)
+        {
+            self.check_age(now_ms().saturating_sub(timestamp_ms)).await?;
+        }
+        if let Some(partition) = record.partition {
+            self.check_partition_exists(partition).await?;
+        }
+        self.check_placement(record).await
+    }
+
+    async fn look_up_topic(&mut self) -> Result<(), Error> {
+        refresh(&self.client, &[Str::from(&self.args.topic)]).await?;
+        self.partitions_count =
+            cached_topic(&self.client, &self.args.topic).map(|topic| topic.partitions_count());
+        Ok(())
+    }
+
+    async fn check_partition_exists(&mut self, partition: i32) -> Result<()> {
+        if self.partitions_count.is_some_and(|count| partition >= count) {
+            // Partitions may have been added in the meantime.
+            self.look_up_topic().await?;
+        }
+        if self.partitions_count.is_some_and(|count| partition >= count) {
+            bail!(NotFound(format!(
+                "topic {} has no partition {partition}: add partitions with `ottla topic alter`, or use --partitioner to place records by their keys",
+                self.args.topic
+            )));
+        }
+        Ok(())
+    }
+
+    /// A tombstone, or a record with the partition of another topic, must go where the topic has its key.
+    async fn check_placement(&self, record: &ParsedRecord) -> Result<()> {
+        let ProduceArgs { topic, partitioner: None, partition: None, .. } = self.args else { return Ok(()) };
+        let is_at_risk = (self.args.json || self.args.tombstones) && self.was_missing == Some(false);
+        let Some(key) = record.key.as_ref().filter(|_| is_at_risk) else { return Ok(()) };
+        // The sample is taken before the first key is sent, so that it has only the records of other producers.
+        if let Some(placement) = self.placement.get_or_init(|| KeyPlacement::of(&self.client, topic)).await
+            && (record.value.is_none() || record.partition.is_some())
+            && let Some(own) = placement.missed_partition(key, record.partition, self.args.chosen_partitioner)
+        {
+            bail!(
+                "the record would miss partition {own}, to which the producers of topic {topic} write its key: use --partitioner {}, or choose the partition with --partition",
+                placement.name
+            );
         }
         Ok(())
     }
 
     /// The error with which the broker would refuse this record, if the topic's settings and the user's permissions show that.
     pub async fn certain_refusal(&self, record: &ParsedRecord) -> Option<Error> {
-        if self.was_missing && self.partitions_count.is_none() {
-            return None;
-        }
+        self.partitions_count?;
         let topic = &self.args.topic;
         let refusal = |code, message| Some(Error::Topic { topic: topic.clone(), code, message });
         let is_denied = async || {
@@ -137,11 +158,15 @@ impl<'a> Checks<'a> {
     }
 
     async fn settings(&self) -> Option<TopicSettings> {
-        let load = async || TopicSettings::of(&self.client.admin(), &self.args.topic).await;
+        let load = async || match self.partitions_count {
+            Some(_) => TopicSettings::of(&self.client.admin(), &self.args.topic).await,
+            None => TopicSettings::of_new_topic(&self.client.admin()).await,
+        };
         *self.settings.get_or_init(load).await
     }
 
-    pub async fn after_send(&mut self, record: &ParsedRecord) {
+    /// Warns of partitions in the input that no partitioner would choose. Without keys in the topic to compare with, they may be intended.
+    pub fn after_send(&mut self, record: &ParsedRecord) {
         if let (Some(key), Some(partition), Some(count @ 1..)) =
             (&record.key, record.partition, self.partitions_count)
             && !self.partitioners.is_empty()
@@ -153,13 +178,6 @@ impl<'a> Checks<'a> {
             } else if self.keys.len() < CONVINCING_KEYS_MIN {
                 self.keys.insert(key.clone());
             }
-        }
-        // A timestamp in seconds has a warning of its own.
-        let of_line = record.timestamp_ms.filter(|ms| !LIKELY_SECONDS.contains(ms));
-        if !self.has_reported_age
-            && let Some(timestamp_ms) = self.args.timestamp.or(of_line)
-        {
-            self.check_age(now_ms().saturating_sub(timestamp_ms)).await;
         }
     }
 
@@ -177,7 +195,7 @@ impl<'a> Checks<'a> {
             && let Some(topic) = cached_topic(&self.client, &self.args.topic)
         {
             self.partitions_count = Some(topic.partitions_count());
-            if self.was_missing {
+            if self.was_missing == Some(true) {
                 let partitions = counted(topic.partitions_count(), "partition");
                 let meant = did_you_mean(nearest_topic(&self.client.admin(), &topic.name).await.as_deref());
                 remark(&format!(
@@ -195,32 +213,21 @@ impl<'a> Checks<'a> {
         ));
     }
 
-    async fn check_age(&mut self, age_ms: i64) {
+    async fn check_age(&self, age_ms: i64) -> Result<()> {
         if age_ms < CHECKED_AGE_MS_MIN {
-            return;
+            return Ok(());
         }
-        let topic = &self.args.topic;
-        let consequence = match self.settings().await.map(|it| it.retention_ms) {
-            Some(Some(ms)) if age_ms > ms => format!("is {}", duration_text(ms)),
-            None if age_ms > RETENTION_MS_DEFAULT => "cannot be read".to_owned(),
-            _ => return,
+        let retention = match self.settings().await.map(|it| it.retention_ms) {
+            Some(Some(ms)) if age_ms > ms => format!("is {}, so it would be deleted at the next check", duration_text(ms)),
+            None if age_ms > RETENTION_MS_DEFAULT => {
+                "cannot be read without the DescribeConfigs permission, so it may be deleted at the next check".to_owned()
+            }
+            _ => return Ok(()),
         };
-        self.has_reported_age = true;
-        remark(&format!(
-            "warning: a record's timestamp is {} old and the retention of topic {topic} {consequence}, so the record may be deleted within minutes; raise retention.ms, or set a new time with --timestamp (reported only once)",
-            duration_text(age_ms)
-        ));
+        bail!(
+            "the record is {} old and the retention of topic {} {retention}: give the topic a longer retention.ms, set a new time with --timestamp, or use --allow-expired",
+            duration_text(age_ms),
+            self.args.topic
+        )
     }
-}
-
-/// Binary data may contain the same three bytes by chance, but is not valid UTF-8.
-fn has_replacement(bytes: &[u8]) -> bool {
-    bytes.contains(&0xef)
-        && std::str::from_utf8(bytes).is_ok_and(|text| text.contains(char::REPLACEMENT_CHARACTER))
-}
-
-/// `ottla consume --output json` loses no data, so the character was already in the exported record.
-fn is_own_export(line: &[u8]) -> bool {
-    serde_json::from_slice::<serde_json::Value>(line)
-        .is_ok_and(|it| it["timestamp_ms"].is_i64() && it["offset"].is_i64())
 }

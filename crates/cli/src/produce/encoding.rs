@@ -6,10 +6,9 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, value_parser};
 use ottla_admin::names::nearest_subject;
 use ottla_admin::record_json::ParsedRecord;
-use ottla_admin::schemas::{Encoder, Part};
+use ottla_admin::schemas::{Encoder, Part, rules};
 
 use crate::failure::{NOT_FOUND, NotFound, did_you_mean, exit_code};
-use crate::output::remark;
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -32,6 +31,9 @@ pub struct EncodingArgs {
     /// The Protobuf message type for --key-schema
     #[arg(long, value_name = "NAME", requires = "key_schema")]
     key_message: Option<String>,
+    /// Encodes records without running their subject's rules, so that no field is masked, encrypted or validated
+    #[arg(long)]
+    skip_rules: bool,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +47,7 @@ impl EncodingArgs {
     /// Fetches the schemas.
     ///
     /// # Errors
-    /// There is no registry, or no such subject or version.
+    /// There is no registry, or no such subject or version; the subject has rules.
     pub async fn start(&self, session: &Session) -> Result<Encoding> {
         if self.schema.is_none() && self.key_schema.is_none() {
             return Ok(Encoding::default());
@@ -64,11 +66,12 @@ impl EncodingArgs {
                 bail!(NotFound(format!("subject {subject} does not exist{}", did_you_mean(Some(&meant)))));
             }
             let encoder = encoder?;
-            if encoder.skips_rules {
-                remark(&format!(
-                    "warning: the schema of the {} has rules, which ottla does not run: no field is masked or encrypted",
-                    part.name()
-                ));
+            if !self.skip_rules
+                && let Some(rule) = rules::of_subject(&registry, subject, version).await?
+            {
+                bail!(
+                    "{rule}: use a serializer that runs rules, or --skip-rules to write the input as it is"
+                );
             }
             encoders.push((part, encoder));
         }

@@ -1,24 +1,17 @@
 //! The input of `produce --json`: one record per line, or indented over several lines as rpk prints it.
 
-use std::ops::Range;
-
 use anyhow::{Result, ensure};
 use ottla_admin::record_json::{self, ParsedRecord};
 
 use super::ProduceArgs;
 use super::input::RECORD_BYTES_MAX;
 use super::lines::Lines;
-use crate::output::remark;
 
-/// As seconds, these timestamps are in the years 1973 to 2286. As milliseconds, they are all in early 1970.
-pub const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
-
-/// Reads the records of one input, and prints each kind of warning once.
+/// Reads the records of one input.
 #[derive(Default)]
 pub struct JsonReader {
     /// The lines of an indented record so far.
     unfinished: Vec<u8>,
-    warnings: Vec<&'static str>,
 }
 
 impl JsonReader {
@@ -39,12 +32,10 @@ impl JsonReader {
         let (record, has_value) =
             record_json::parse_with(text, &args.encoding.parts()).map_err(anyhow::Error::msg)?;
         self.unfinished.clear();
-        if !has_value && !args.tombstones {
-            self.warn(lines, "the record has no \"value\" and is sent as a tombstone; write \"value\": null if that is intended");
-        }
-        if args.timestamp.is_none() && record.timestamp_ms.is_some_and(|ms| LIKELY_SECONDS.contains(&ms)) {
-            self.warn(lines, "the timestamp looks like seconds but is read as milliseconds, so the record is dated 1970 and retention may delete it immediately");
-        }
+        ensure!(
+            has_value || args.tombstones,
+            "the record has no \"value\": to send a tombstone, which deletes its key, write \"value\": null or use --tombstones"
+        );
         Ok(Some(record))
     }
 
@@ -57,16 +48,5 @@ impl JsonReader {
             lines.name()
         );
         Ok(())
-    }
-
-    fn warn(&mut self, lines: &Lines, text: &'static str) {
-        if !self.warnings.contains(&text) {
-            self.warnings.push(text);
-            remark(&format!(
-                "warning: {}, line {}: {text} (reported only once)",
-                lines.name(),
-                lines.number()
-            ));
-        }
     }
 }

@@ -210,7 +210,7 @@ fn is_text(line: &[u8], follows_crlf: bool) -> bool {
 }
 
 /// Control characters, except white space, escapes for colours, and separators of fields.
-fn is_binary(byte: u8) -> bool {
+pub fn is_binary(byte: u8) -> bool {
     matches!(byte, 0..=0x08 | 0x0e..=0x1a)
 }
 

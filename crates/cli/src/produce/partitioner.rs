@@ -1,5 +1,6 @@
-//! `produce --partitioner`, and the warning for users who probably expect another partitioner than the default.
+//! `produce --partitioner`, and the partitioner that a client configuration file or kcat's options imply.
 
+use anyhow::{Result, anyhow};
 use clap::ValueEnum;
 use ottla_client_sdk::Partitioner;
 
@@ -40,28 +41,31 @@ impl From<PartitionerArg> for Partitioner {
     }
 }
 
-/// `configured` is the partitioner in the client configuration file. Obeying it would move the keys of existing scripts.
-pub fn warning(args: &ProduceArgs, configured: Option<&str>) -> Option<String> {
-    if args.partitioner.is_some() || args.partition.is_some() {
-        return None;
-    }
+/// `configured` is the partitioner in the client configuration file.
+///
+/// # Errors
+/// That partitioner would place keys, and is unknown.
+pub fn choose(args: &ProduceArgs, configured: Option<&str>) -> Result<Partitioner> {
     let has_keys = args.json || args.key.is_some() || args.key_separator.is_some();
-    match configured {
-        Some(name) => ignored_partitioner(name),
-        None => (args.has_kcat_options && has_keys).then(|| {
-            "keys are hashed with murmur2, but kcat uses CRC-32: use --partitioner consistent_random to write to the same partitions as kcat"
-                .to_owned()
-        }),
+    match (args.partitioner, configured) {
+        (Some(given), _) => Ok(given.into()),
+        _ if !has_keys || args.partition.is_some() => Ok(Partitioner::default()),
+        (None, Some(name)) => configured_partitioner(name),
+        (None, None) if args.has_kcat_options => Ok(Partitioner::ConsistentRandom),
+        (None, None) => Ok(Partitioner::default()),
     }
 }
 
-/// The warning for a partitioner in the client configuration file, unless it is the default.
-pub fn ignored_partitioner(name: &str) -> Option<String> {
-    match name {
-        "murmur2_random" | "org.apache.kafka.clients.producer.internals.DefaultPartitioner" => None,
-        _ => Some(format!(
-            "the partitioner {name} in the client configuration file is ignored, and keys are hashed with murmur2: use --partitioner {}",
-            if PartitionerArg::from_str(name, true).is_ok() { name } else { "NAME" }
-        )),
+/// Takes librdkafka's names, and the classes of the Java client.
+///
+/// # Errors
+/// The partitioner is unknown.
+pub fn configured_partitioner(name: &str) -> Result<Partitioner> {
+    match name.strip_prefix("org.apache.kafka.clients.producer.") {
+        Some("internals.DefaultPartitioner") => Ok(Partitioner::Murmur2Random),
+        Some("RoundRobinPartitioner" | "UniformStickyPartitioner") => Ok(Partitioner::Random),
+        _ => PartitionerArg::from_str(name, true).map(Into::into).map_err(|_unknown| {
+            anyhow!("the partitioner {name} in the client configuration file is not supported: choose one with --partitioner")
+        }),
     }
 }

@@ -1,20 +1,20 @@
-//! Warns of duplicates that the progress of a replay cannot prevent.
+//! Finds the duplicates that the progress of a replay cannot prevent. Certain ones are refused, and possible ones cause a warning.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::hash::BuildHasher as _;
 
+use anyhow::{Result, ensure};
 use ottla_admin::lookups::{PATIENCE, briefly};
-use ottla_admin::replay_progress::{Checkpoints, has_same_source};
+use ottla_admin::replay_progress::{Checkpoints, group_id, has_same_source};
 use ottla_admin::times::now_ms;
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::{Admin, ConfigEntry, Resource, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 
-use super::checkpoint;
 use super::route::Outgoing;
+use super::{ReplayArgs, checkpoint};
+use crate::output::remark;
 
-/// The default of `offsets.retention.minutes`, which is assumed if the broker's settings cannot be read.
-const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
 /// Maximum number of original offsets that are remembered.
 const ORIGINALS_MAX: usize = 1_000_000;
 
@@ -25,86 +25,93 @@ pub struct Duplicates {
     old_records: u64,
     /// The combined progress of the source's other replays.
     others: Checkpoints,
-    are_others_unknown: bool,
     overlapping_records: u64,
-    /// Hashes of the original locations of dead letters.
-    originals: HashSet<u64>,
+    /// The progress of the replay with the same destination and no filters.
+    unfiltered: Checkpoints,
+    repeated_records: u64,
+    /// Hashes of the original locations of dead letters, each with a hash of the group in which it failed.
+    originals: HashMap<u64, u64>,
     repeated_letters: u64,
 }
 
 impl Duplicates {
     /// Looks for signs of earlier runs that the progress in `group` does not include.
-    pub async fn with_history(admin: &Admin, source: &Topic, group: &str, has_progress: bool) -> Duplicates {
+    pub async fn with_history(
+        admin: &Admin,
+        args: &ReplayArgs,
+        source: &Topic,
+        group: &str,
+        has_progress: bool,
+    ) -> Duplicates {
+        let mut duplicates = Duplicates::default();
+        let unfiltered = group_id(source, args.into.as_deref(), "");
         let others = tokio::time::timeout(PATIENCE, other_progress(admin, group)).await.ok().flatten();
-        let retention_ms = match has_progress {
-            true => None,
-            false => broker_settings(admin, source)
-                .await
-                .map_or(Some(RETENTION_MS_DEFAULT), |it| retention_ms(&it)),
-        };
-        Duplicates {
-            retention_ms,
-            are_others_unknown: others.is_none(),
-            others: others.unwrap_or_default(),
-            ..Duplicates::default()
+        for (id, progress) in others.unwrap_or_default() {
+            let all = if id == unfiltered { &mut duplicates.unfiltered } else { &mut duplicates.others };
+            progress.into_iter().for_each(|(place, done)| all.entry(place).or_default().merge(done));
         }
+        if !has_progress {
+            duplicates.retention_ms = broker_settings(admin, source).await.and_then(|it| retention_ms(&it));
+        }
+        duplicates
     }
 
     /// Takes a record from `place` that is to be sent.
     pub fn add(&mut self, place: &TopicPartition, Outgoing { record, letter, .. }: &Outgoing) {
         let is_old = self.retention_ms.is_some_and(|ms| record.timestamp_ms() < now_ms() - ms);
         self.old_records += u64::from(is_old);
-        self.overlapping_records +=
-            u64::from(self.others.get(place).is_some_and(|it| it.contains(record.offset())));
+        let is_in =
+            |progress: &Checkpoints| progress.get(place).is_some_and(|it| it.contains(record.offset()));
+        self.overlapping_records += u64::from(is_in(&self.others));
+        self.repeated_records += u64::from(is_in(&self.unfiltered));
         if let Some(letter) = letter.as_ref().filter(|it| it.partition.is_some() && it.offset.is_some()) {
             if self.originals.len() >= ORIGINALS_MAX {
                 self.originals.clear();
             }
             let hash = self.originals.hasher().hash_one((&letter.topic, letter.partition, letter.offset));
-            self.repeated_letters += u64::from(!self.originals.insert(hash));
+            let group = self.originals.hasher().hash_one(&letter.group);
+            self.repeated_letters += u64::from(*self.originals.entry(hash).or_insert(group) != group);
         }
     }
 
-    pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+    /// # Errors
+    /// The destination would receive records twice.
+    pub fn check(&self) -> Result<()> {
+        ensure!(
+            self.repeated_records == 0,
+            "a replay without filters has already handled {} of the plan: select a later range with --from, or use --allow-duplicates",
+            counted(self.repeated_records, "record")
+        );
+        ensure!(
+            self.repeated_letters == 0,
+            "the plan includes {} with the same original record as that of another group: select one group with --header, or use --allow-duplicates",
+            counted(self.repeated_letters, "dead letter")
+        );
         if let Some(ms) = self.retention_ms.filter(|_| self.old_records > 0) {
-            warnings.push(format!(
-                "the plan includes {} older than {}: if this replay last ran that long ago, its progress has \
+            remark(&format!(
+                "warning: the plan includes {} older than {}: if this replay last ran that long ago, its progress has \
                  expired and they are sent again; use --from to leave them out",
                 counted(self.old_records, "record"),
                 duration_text(ms)
             ));
         }
         if self.overlapping_records > 0 {
-            warnings.push(format!(
-                "{} may already have been sent by a replay of this source with other filters or another \
+            remark(&format!(
+                "warning: {} may already have been sent by a replay of this source with other filters or another \
                  --into, which has its own progress",
                 counted(self.overlapping_records, "record")
             ));
         }
-        if self.are_others_unknown {
-            warnings.push(
-                "cannot check for other replays of this source: their groups could not be read".to_owned(),
-            );
-        }
-        if self.repeated_letters > 0 {
-            warnings.push(format!(
-                "the plan includes {} with the same original offset as an earlier one; if several groups \
-                 share this topic, select one with --header",
-                counted(self.repeated_letters, "dead letter")
-            ));
-        }
-        warnings
+        Ok(())
     }
 }
 
-async fn other_progress(admin: &Admin, group: &str) -> Option<Checkpoints> {
-    let mut all = Checkpoints::new();
+/// The ids and the progress of the source's other replays.
+async fn other_progress(admin: &Admin, group: &str) -> Option<Vec<(String, Checkpoints)>> {
+    let mut all = Vec::new();
     for other in admin.list_groups().await.ok()? {
         if other.id != group && has_same_source(&other.id, group) {
-            for (place, done) in checkpoint::load(admin, &other.id).await.ok()? {
-                all.entry(place).or_default().merge(done);
-            }
+            all.extend(checkpoint::load(admin, &other.id).await.ok().map(|progress| (other.id, progress)));
         }
     }
     Some(all)

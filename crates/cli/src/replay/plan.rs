@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use ottla_admin::lookups::ends;
 use ottla_admin::offset_spec::OffsetSpec;
-use ottla_admin::time_range::{OrderCheck, TimeRange};
-use ottla_client_sdk::internals::partition_with;
+use ottla_admin::omissions;
+use ottla_admin::replay_progress::RANGES_MAX;
+use ottla_admin::time_range::TimeRange;
+use ottla_admin::times::likely_time;
 use ottla_client_sdk::{Admin, Isolation, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 use serde::Serialize;
@@ -20,15 +21,10 @@ use super::checkpoint;
 use super::duplicates::Duplicates;
 use super::reader::Reader;
 use super::route::{Outgoing, Route, Router};
-use super::topics::Topics;
 use crate::arguments::Partitions;
 use crate::output::{OutputWriter, remark};
 use crate::progress::Progress;
 use crate::session::{Session, can_ask};
-use crate::{produce, search};
-
-/// Time limit for checking whether records of the time range lie after `--to`.
-const ORDER_PROBE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub struct Plan {
@@ -38,13 +34,14 @@ pub struct Plan {
     pub unusable: u64,
     reads: BTreeSet<String>,
     writes: BTreeMap<String, Writes>,
-    duplicates: Duplicates,
+    pub duplicates: Duplicates,
 }
 
 /// The selected part of a partition of the source.
 pub struct Selection {
     pub place: TopicPartition,
-    pub offsets: Range<i64>,
+    /// Ascending ranges of offsets. The records between them are outside the selected times, and are left for another run.
+    pub ranges: Vec<Range<i64>>,
     /// The offsets that a `read_committed` consumer could read when the command started.
     pub log: Range<i64>,
     /// Whether any record is to be sent or is unusable.
@@ -59,12 +56,6 @@ struct Writes {
     tombstones: u64,
     /// Records that are sent without the headers of their earlier attempts.
     attempts_reset: u64,
-    /// Records whose header and key select different partitions, where the user may expect the key to decide.
-    #[serde(skip)]
-    against_key: u64,
-    /// Records that the default partitioner places, although it has not placed them in the source.
-    #[serde(skip)]
-    against_source: u64,
 }
 
 impl Plan {
@@ -85,13 +76,15 @@ impl Plan {
         let mut plan = Plan { group: group.to_owned(), ..Plan::default() };
         if !args.again {
             plan.duplicates =
-                Duplicates::with_history(&session.admin(), source, group, !checkpoints.is_empty()).await;
+                Duplicates::with_history(&session.admin(), args, source, group, !checkpoints.is_empty())
+                    .await;
         }
-        let mut order = OrderCheck::new(TimeRange::of(args.from, args.to));
-        let mut bar =
-            Progress::of_offsets(partitions.iter().map(|it| it.offsets.end.abs_diff(it.offsets.start)).sum());
+        let times = TimeRange::of(args.from, args.to);
+        let mut bar = Progress::of_offsets(
+            partitions.iter().flat_map(|it| &it.ranges).map(|it| it.end.abs_diff(it.start)).sum(),
+        );
         let reader = Reader::new(&session.client);
-        for Selection { place, offsets, log, has_work } in &mut partitions {
+        for Selection { place, ranges, log, has_work } in &mut partitions {
             let done = checkpoints.remove(place).filter(|_| !args.again).unwrap_or_default();
             ensure!(
                 done.end() <= log.end,
@@ -103,30 +96,46 @@ impl Plan {
                 && first_open < log.start
                 && args.from.is_none()
                 && args.filters.filter().is_empty()
+                && !args.skip_unusable
             {
-                remark(&format!(
-                    "warning: records of {place} between offsets {first_open} and {} were deleted before they were replayed",
+                omissions::report(format!(
+                    "records of {place} between offsets {first_open} and {} were deleted before they were replayed",
                     log.start - 1
                 ));
             }
+            let offsets = ranges.pop().expect("each partition starts with one range");
+            let mut range_start = Some(offsets.start);
             let mut scan = reader.scan(place, offsets.clone());
             while let Some(record) = scan.next().await? {
                 bar.add(1);
-                let route = router.route(&record, done.contains(record.offset())).await?;
-                order.observe(&record, !matches!(route, Route::Excluded));
+                let (offset, is_done) = (record.offset(), done.contains(record.offset()));
+                if !times.contains(record.timestamp_ms()) {
+                    if !is_done {
+                        ranges.extend(
+                            range_start.take().map(|start| start..offset).filter(|it| !it.is_empty()),
+                        );
+                    }
+                    ensure!(
+                        ranges.len() < RANGES_MAX,
+                        "the timestamps in {place} are too far out of order to store the progress of this time range: select it with --filter on record.timestamp instead"
+                    );
+                    continue;
+                }
+                range_start.get_or_insert(offset);
+                let route = router.route(&record, is_done).await?;
                 *has_work |= matches!(route, Route::Send(_) | Route::Unusable(_));
                 match route {
                     Route::Excluded => {}
                     Route::Done => plan.already_done += 1,
                     Route::Send(outgoing) => {
                         plan.duplicates.add(place, &outgoing);
-                        plan.add(outgoing, source, args);
+                        plan.add(outgoing);
                     }
                     Route::Unusable(reason) => {
                         plan.unusable += 1;
                         bar.suspend(|| router.list_unusable(&record, &reason));
                         if session.out.is_json() {
-                            let (partition, offset) = (record.partition(), record.offset());
+                            let partition = record.partition();
                             let row = json!({"kind": "unusable", "partition": partition, "offset": offset, "reason": reason});
                             let written = session.out.json(&row);
                             session.out.close_on_error(written);
@@ -134,12 +143,9 @@ impl Plan {
                     }
                 }
             }
+            ranges.extend(range_start.map(|start| start..offsets.end));
         }
         drop(bar);
-        let rest: Vec<_> =
-            partitions.iter().map(|it| (it.place.clone(), it.offsets.end..it.log.end)).collect();
-        order.probe(&session.client, Isolation::Committed, &rest, ORDER_PROBE_MAX).await;
-        report_time_order(&order, args);
         Ok(Plan { partitions, reads: router.read_topics.clone(), ..plan })
     }
 
@@ -209,75 +215,13 @@ impl Plan {
         out.flush()
     }
 
-    /// `configured` is the partitioner in the client configuration file.
-    pub fn warn(&self, args: &ReplayArgs, topics: &Topics, configured: Option<&str>) {
-        self.duplicates.warnings().iter().for_each(|warning| remark(&format!("warning: {warning}")));
-        for (topic, writes) in &self.writes {
-            match topics.settings(topic) {
-                Some(settings) if settings.is_compacted => remark(&format!(
-                    "warning: topic {topic} is compacted: a replayed record replaces any newer value of its key, and restores a deleted key"
-                )),
-                Some(_) => {}
-                None => remark(&format!(
-                    "warning: cannot check whether topic {topic} is compacted, which requires the DescribeConfigs permission"
-                )),
-            }
-            if writes.against_source > 0 {
-                remark(&format!(
-                    "warning: topic {topic}: keys are placed with murmur2_random, which does not match the source's partition for {}; choose the --partitioner of the topic's producers, such as consistent_random for librdkafka",
-                    counted(writes.against_source, "record")
-                ));
-            }
-            if writes.against_key > 0 {
-                remark(&format!(
-                    "warning: topic {topic}: for {}, the headers name a different partition than the partitioner would choose; the headers take precedence unless you use --by-key",
-                    counted(writes.against_key, "record")
-                ));
-            }
-        }
-        if args.partitioner.is_none()
-            && self.writes.values().any(|writes| writes.by_header < writes.records)
-            && let Some(warning) = configured.and_then(produce::ignored_partitioner)
-        {
-            remark(&format!("warning: {warning}"));
-        }
-    }
-
-    fn add(&mut self, outgoing: Outgoing, source: &Topic, args: &ReplayArgs) {
+    fn add(&mut self, outgoing: Outgoing) {
         let is_reset = outgoing.headers().count() < outgoing.record.headers().len();
-        let Outgoing { record, topic, partition, partitions_count, letter } = outgoing;
-        let expects_key = args.partitioner.is_some() || letter.is_some_and(|letter| letter.topic != topic);
-        let partitioner = args.partitioner.map(Into::into).unwrap_or_default();
-        let of_key =
-            partition.and(record.key()).and_then(|key| partition_with(partitioner, key, partitions_count));
-        let default_key = record
-            .key()
-            .filter(|_| partition.is_none() && args.partitioner.is_none() && partitions_count > 1);
-        let in_source =
-            default_key.and_then(|key| partition_with(partitioner, key, source.partitions_count()));
-        let writes = self.writes.entry(topic).or_default();
+        let writes = self.writes.entry(outgoing.topic).or_default();
         writes.records += 1;
-        writes.against_source += u64::from(in_source.is_some_and(|index| index != record.partition()));
-        writes.by_header += u64::from(partition.is_some());
-        writes.tombstones += u64::from(record.value().is_none());
+        writes.by_header += u64::from(outgoing.partition.is_some());
+        writes.tombstones += u64::from(outgoing.record.value().is_none());
         writes.attempts_reset += u64::from(is_reset);
-        writes.against_key += u64::from(expects_key && of_key.is_some() && of_key != partition);
-    }
-}
-
-/// Another filter has its own progress. So if this run sends its records anyway, the suggested command must
-/// start where this one ends.
-fn report_time_order(order: &OrderCheck, args: &ReplayArgs) {
-    if args.dry_run || !args.yes {
-        return search::report_time_order(order);
-    }
-    let Some(finding) = order.finding().or_else(|| order.caveat()) else { return };
-    remark(&format!("ottla: {finding}"));
-    if let Some(to_ms) = order.range().to_ms {
-        remark(&format!(
-            "  hint: to send only the late records afterwards, omit --to and use --from @{to_ms} --filter \"{}\"",
-            order.range().filter()
-        ));
     }
 }
 
@@ -288,15 +232,20 @@ async fn select(args: &ReplayArgs, source: &Topic, admin: &Admin) -> Result<Vec<
         let wanted: Vec<_> = places.iter().map(|place| (place.clone(), spec.position())).collect();
         admin.find_offsets(&wanted, Isolation::Committed).await
     };
-    let (from, to) = (args.from.unwrap_or(OffsetSpec::Beginning), args.to.unwrap_or(OffsetSpec::End));
+    let from = args.from.unwrap_or(OffsetSpec::Beginning);
+    // Records from before the end time may have arrived at any later offset.
+    let to = args.to.filter(|to| !matches!(to, OffsetSpec::Time(_))).unwrap_or(OffsetSpec::End);
     let ends = ends(admin, &places, Isolation::Committed).await?;
     let (beginnings, froms, tos) = (find(OffsetSpec::Beginning).await?, find(from).await?, find(to).await?);
     if let Some(deleted) = from.deleted(beginnings.values().map(|found| found.offset)) {
-        remark(&format!("warning: --from: {deleted}"));
+        omissions::report(format!("--from: {deleted}"));
     }
     for (option, spec) in [("--from", from), ("--to", to)] {
-        if let Some(beyond) = spec.beyond(ends.values().map(|end| end.log_end)) {
-            remark(&format!("warning: {option}: {beyond}"));
+        if let Some(beyond) = spec.beyond(ends.values().map(|end| end.log_end))
+            && (option == "--from"
+                || matches!(spec, OffsetSpec::Offset(offset) if likely_time(offset).is_some()))
+        {
+            bail!("{option}: {beyond}");
         }
     }
     let selection = |place: &TopicPartition| {
@@ -305,11 +254,16 @@ async fn select(args: &ReplayArgs, source: &Topic, admin: &Admin) -> Result<Vec<
         let start = from.offset(froms.get(place)?.offset, beginning).clamp(log.start, log.end);
         let stop = to.offset(tos.get(place)?.offset, beginning).clamp(start, log.end);
         if end.is_held_back && stop == log.end {
-            remark(&format!(
-                "warning: the replay ends before an open transaction in {place} at offset {stop}: repeat it when that has ended"
+            omissions::report(format!(
+                "the replay ends before an open transaction in {place} at offset {stop}: repeat it when that has ended"
             ));
         }
-        Some(Selection { place: place.clone(), offsets: start..stop, log, has_work: false })
+        Some(Selection {
+            place: place.clone(),
+            ranges: Vec::from_iter(std::iter::once(start..stop)),
+            log,
+            has_work: false,
+        })
     };
     places
         .iter()

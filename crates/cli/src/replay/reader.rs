@@ -38,7 +38,11 @@ pub struct Originals {
 
 impl Reader {
     pub fn new(client: &Client) -> Reader {
-        Reader { client: client.clone(), fetcher: SingleFetcher::new(client, Isolation::Committed) }
+        Reader::with_isolation(client, Isolation::Committed)
+    }
+
+    pub fn with_isolation(client: &Client, isolation: Isolation) -> Reader {
+        Reader { client: client.clone(), fetcher: SingleFetcher::new(client, isolation) }
     }
 
     pub fn scan<'a>(&'a self, place: &'a TopicPartition, offsets: Range<i64>) -> Scan<'a> {

@@ -8,13 +8,13 @@ use ottla_admin::filter::{Filter, Search, Verdict};
 use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::internals::with_payload_of;
-use ottla_client_sdk::{ConsumerRecord, TopicPartition};
+use ottla_client_sdk::{ConsumerRecord, Partitioner, TopicPartition};
 
 use super::ReplayArgs;
 use super::reader::Originals;
 use super::topics::Topics;
 use crate::output::remark;
-use crate::produce::CompressionArg;
+use crate::produce::{CompressionArg, configured_partitioner};
 use crate::search;
 use crate::session::Session;
 
@@ -39,7 +39,6 @@ pub struct Outgoing {
     pub topic: String,
     /// `None` if the partitioner chooses.
     pub partition: Option<i32>,
-    pub partitions_count: i32,
     pub letter: Option<DeadLetter>,
 }
 
@@ -47,6 +46,7 @@ pub struct Router<'a> {
     pub topics: Topics,
     /// The topics from which payloads have been requested.
     pub read_topics: BTreeSet<String>,
+    pub partitioner: Partitioner,
     args: &'a ReplayArgs,
     filter: Filter,
     search: Search,
@@ -98,11 +98,16 @@ impl Outgoing {
 
 impl<'a> Router<'a> {
     /// # Errors
-    /// The schema file or the settings of the registry are invalid.
+    /// The schema file, the settings of the registry or the configured partitioner are invalid.
     pub fn new(args: &'a ReplayArgs, topics: Topics, session: &Session) -> Result<Router<'a>> {
         let filter = args.filters.filter();
         let headers = Filter { headers: filter.headers.clone(), ..Filter::default() };
+        let partitioner = match (args.partitioner, &session.partitioner) {
+            (None, Some(name)) => configured_partitioner(name)?,
+            (given, _) => given.map(Into::into).unwrap_or_default(),
+        };
         Ok(Router {
+            partitioner,
             topics,
             read_topics: BTreeSet::new(),
             args,
@@ -122,6 +127,12 @@ impl<'a> Router<'a> {
     /// # Errors
     /// The cluster does not respond.
     pub async fn route(&mut self, record: &ConsumerRecord, is_done: bool) -> Result<Route> {
+        if let Some(into) =
+            self.args.into.as_ref().filter(|_| is_done && !self.args.overwrite && record.key().is_some())
+            && let Some(values) = self.topics.current_values(into).await?
+        {
+            values.add_replayed(record);
+        }
         match self.decide(record.clone(), is_done).await {
             Ok(route) => Ok(route),
             Err(Failure::Unusable(_)) if is_done => Ok(Route::Done),
@@ -257,10 +268,10 @@ impl<'a> Router<'a> {
             )
             .into());
         }
-        let outgoing = Outgoing { record, topic, partition, partitions_count, letter };
+        let outgoing = Outgoing { record, topic, partition, letter };
         let topic = &outgoing.topic;
         // A record that the broker refuses would abort the transaction of the records around it.
-        if let Some(settings) = self.topics.load_settings(topic).await {
+        if let Some(settings) = self.topics.settings(topic).await {
             if settings.is_compacted && outgoing.record.key().is_none() {
                 return Err(format!("it has no key, and topic {topic} is compacted").into());
             }
@@ -273,6 +284,59 @@ impl<'a> Router<'a> {
                 .into());
             }
         }
+        if outgoing.record.key().is_some() {
+            self.check_partition(&outgoing, partitions_count).await?;
+            self.check_newer_value(&outgoing).await?;
+        }
         Ok(outgoing)
+    }
+
+    /// A key must not end up in a second partition of the destination.
+    async fn check_partition(&mut self, outgoing: &Outgoing, partitions_count: i32) -> Result<(), Failure> {
+        let topic = &outgoing.topic;
+        if let Some(letter) = outgoing.letter.as_ref().filter(|_| outgoing.partition.is_some()) {
+            if partitions_count > 1
+                && self
+                    .topics
+                    .partitions_count(&letter.topic)
+                    .await?
+                    .is_ok_and(|count| count != partitions_count)
+            {
+                return Err(format!(
+                    "its partition is one of topic {}, and topic {topic} has a different number of partitions: use --by-key",
+                    letter.topic
+                )
+                .into());
+            }
+        } else if self.args.partitioner.is_none() && partitions_count > 1 {
+            let (example, placement) = match self.topics.placement(topic).await {
+                Some(placement) => (topic, Some(placement)),
+                None => (&self.args.source, self.topics.placement(&self.args.source).await),
+            };
+            if let Some(placement) = placement.filter(|it| !it.hashes_like(self.partitioner)) {
+                let name = placement.name;
+                return Err(format!(
+                    "the keys in topic {example} were placed by another partitioner: use --partitioner {name}"
+                )
+                .into());
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_newer_value(&mut self, outgoing: &Outgoing) -> Result<(), Failure> {
+        if !self.args.overwrite
+            && let Some(conflict) =
+                self.topics.current_values(&outgoing.topic).await?.and_then(|it| it.conflict(outgoing))
+        {
+            let policy = match self.topics.settings(&outgoing.topic).await {
+                Some(_) => "is compacted",
+                None => "may be compacted, which only the DescribeConfigs permission shows",
+            };
+            return Err(
+                format!("{conflict}, and the topic {policy}: use --overwrite to send it anyway").into()
+            );
+        }
+        Ok(())
     }
 }

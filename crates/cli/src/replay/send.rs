@@ -4,6 +4,7 @@
 //! transaction open and block the consumers of the destination.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
@@ -73,7 +74,7 @@ pub async fn run(
 ) -> Result<bool> {
     let options = without_topic_creation(session.producer(Acks::All))
         .compression(args.compression.into())
-        .partitioner(args.partitioner.map(Into::into).unwrap_or_default());
+        .partitioner(router.partitioner);
     let producer = options.transactional(&plan.group).start().await?;
     let (limiter, bar) = (args.rate.map(RateLimiter::at_most), Progress::of_offsets(plan.records()));
     let mut sender =
@@ -92,11 +93,14 @@ impl Sender<'_, '_> {
         let mut stop = pin!(stopped());
         let mut checkpoints = self.take_over(session).await?;
         self.totals.has_started = true;
+        self.router.topics.catch_up().await?;
         let reader = Reader::new(&session.client);
         for selection in self.plan.partitions.iter().filter(|selection| selection.has_work) {
             let done = checkpoints.entry(selection.place.clone()).or_default();
-            if !self.send_partition(&reader, selection, done, stop.as_mut()).await? {
-                return Ok(false);
+            for offsets in &selection.ranges {
+                if !self.send_range(&reader, &selection.place, offsets, done, stop.as_mut()).await? {
+                    return Ok(false);
+                }
             }
         }
         Ok(true)
@@ -108,12 +112,12 @@ impl Sender<'_, '_> {
         // Starting the producer has fenced earlier runs. This call waits until their last commit is visible.
         session.admin().committed_offsets(&self.plan.group).await?;
         let mut checkpoints = checkpoint::load(&session.admin(), &self.plan.group).await?;
-        for Selection { place, offsets, log, has_work } in &self.plan.partitions {
+        for Selection { place, ranges, log, has_work } in &self.plan.partitions {
             if *has_work || checkpoints.contains_key(place) {
                 let done = checkpoints.entry(place.clone()).or_default();
                 done.insert(0..log.start);
                 if self.args.again {
-                    done.remove(offsets.clone());
+                    ranges.iter().for_each(|offsets| done.remove(offsets.clone()));
                     done.remove(log.end..i64::MAX);
                 }
             }
@@ -123,15 +127,16 @@ impl Sender<'_, '_> {
         Ok(checkpoints)
     }
 
-    async fn send_partition(
+    async fn send_range(
         &mut self,
         reader: &Reader,
-        selection: &Selection,
+        place: &TopicPartition,
+        offsets: &Range<i64>,
         done: &mut Checkpoint,
         mut stop: Pin<&mut impl Future<Output = ()>>,
     ) -> Result<bool> {
-        let (place, start) = (&selection.place, done.next_from(selection.offsets.start));
-        let mut scan = reader.scan(place, start..selection.offsets.end);
+        let start = done.next_from(offsets.start);
+        let mut scan = reader.scan(place, start..offsets.end);
         // Where the current range of done offsets begins; `None` after an unusable record. Excluded records
         // never begin a range, so they do not split a gap in two.
         let mut range_start = Some(start);
@@ -181,7 +186,7 @@ impl Sender<'_, '_> {
         }
         // The range may end with transaction markers.
         if let Some(start) = range_start {
-            done.insert(start..selection.offsets.end);
+            done.insert(start..offsets.end);
         }
         self.commit(place, done).await?;
         Ok(true)

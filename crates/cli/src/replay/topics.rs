@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
+use ottla_admin::key_placement::KeyPlacement;
 use ottla_admin::lookups::PATIENCE;
-use ottla_client_sdk::{Admin, Error, ErrorCode, Topic};
+use ottla_client_sdk::{Admin, Client, Error, ErrorCode, Topic};
 
+use super::current_values::CurrentValues;
 use crate::failure::NotFound;
 use crate::patterns;
 use crate::produce::TopicSettings;
@@ -14,15 +16,25 @@ use crate::produce::TopicSettings;
 const TOPICS_MAX: usize = 1000;
 
 pub struct Topics {
+    client: Client,
     admin: Admin,
     /// Each topic, or why it cannot be used.
     known: BTreeMap<String, Result<Topic, String>>,
     settings: BTreeMap<String, Option<TopicSettings>>,
+    placements: BTreeMap<String, Option<KeyPlacement>>,
+    values: BTreeMap<String, CurrentValues>,
 }
 
 impl Topics {
-    pub fn new(admin: Admin) -> Topics {
-        Topics { admin, known: BTreeMap::new(), settings: BTreeMap::new() }
+    pub fn new(client: &Client) -> Topics {
+        Topics {
+            client: client.clone(),
+            admin: client.admin(),
+            known: BTreeMap::new(),
+            settings: BTreeMap::new(),
+            placements: BTreeMap::new(),
+            values: BTreeMap::new(),
+        }
     }
 
     /// Looks up a topic, and never creates it.
@@ -59,16 +71,41 @@ impl Topics {
         Ok(self.known[name].as_ref().map(Topic::partitions_count).map_err(String::clone))
     }
 
-    pub async fn load_settings(&mut self, name: &str) -> Option<TopicSettings> {
+    /// `None` if the settings cannot be read.
+    pub async fn settings(&mut self, name: &str) -> Option<TopicSettings> {
         if !self.settings.contains_key(name) {
             self.settings.insert(name.to_owned(), TopicSettings::of(&self.admin, name).await);
         }
-        self.settings(name)
+        self.settings[name]
     }
 
-    /// `None` if the settings could not be loaded.
-    pub fn settings(&self, name: &str) -> Option<TopicSettings> {
-        self.settings.get(name).copied().flatten()
+    pub async fn placement(&mut self, name: &str) -> Option<KeyPlacement> {
+        if !self.placements.contains_key(name) {
+            self.placements.insert(name.to_owned(), KeyPlacement::of(&self.client, name).await);
+        }
+        self.placements[name]
+    }
+
+    /// `None` if the topic is known not to be compacted.
+    ///
+    /// # Errors
+    /// The cluster does not respond.
+    pub async fn current_values(&mut self, name: &str) -> Result<Option<&mut CurrentValues>> {
+        if !self.values.contains_key(name) && self.settings(name).await.is_none_or(|it| it.is_compacted) {
+            self.values.entry(name.to_owned()).or_default().catch_up(&self.client, name).await?;
+        }
+        Ok(self.values.get_mut(name))
+    }
+
+    /// Adds the values that were written while the plan was made and confirmed.
+    ///
+    /// # Errors
+    /// The cluster does not respond.
+    pub async fn catch_up(&mut self) -> Result<()> {
+        for (name, values) in &mut self.values {
+            values.catch_up(&self.client, name).await?;
+        }
+        Ok(())
     }
 
     /// The first of these topics that is known to have been deleted since it was looked up.

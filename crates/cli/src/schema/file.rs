@@ -29,6 +29,9 @@ pub struct FileArgs {
     /// Normalizes the schema, so that equivalent definitions are treated as the same schema
     #[arg(long)]
     pub normalize: bool,
+    /// Accepts a new subject whose name resembles an existing one
+    #[arg(long)]
+    pub new: bool,
 }
 
 /// [`SchemaType`] on the command line.

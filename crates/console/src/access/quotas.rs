@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use ottla_admin::principals::check_quota_entity;
 use ottla_admin::units::{bytes_text, parse_bytes, per_second};
 use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
 
@@ -107,6 +108,8 @@ fn name_of(name: &str, kind: &str) -> Result<Option<QuotaName>, Failure> {
     match (name, kind) {
         ("", "") => Ok(None),
         ("", "default") => Ok(Some(QuotaName::Default)),
+        // Kafka's tools and `ottla quota list` show the default like this.
+        ("<default>", "") => Ok(Some(QuotaName::Default)),
         (_, "default") => Err(Failure::bad_request(format!("Choose either {name} or the default."))),
         _ => Ok(Some(name.into())),
     }
@@ -128,6 +131,8 @@ fn limit(key: QuotaKey, text: &str) -> Result<f64, Failure> {
 
 pub(super) async fn set(visit: Visit) -> Result<Response, Failure> {
     let (entity, key) = read(&visit.form)?;
+    check_quota_entity(&entity, "select Default quota")
+        .map_err(|why| Failure::bad_request(format!("The quota was not set: {why}.")))?;
     let value = limit(key, visit.form.text("value").trim())?;
     visit.admin().set_quotas(&entity, &[(key, value)]).await?;
     Ok(visit.done(&format!("Set {} of {entity}.", key.name()), &visit.link("/quotas", &[])))
@@ -135,6 +140,10 @@ pub(super) async fn set(visit: Visit) -> Result<Response, Failure> {
 
 pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
     let (entity, key) = read(&visit.form)?;
+    let quotas = visit.admin().list_quotas(&entity).await?;
+    if !quotas.iter().any(|quota| quota.key == key && quota.entity == entity) {
+        return Err(Failure::not_found(format!("The quota {} is not set for {entity}.", key.name())));
+    }
     visit.admin().delete_quotas(&entity, &[key]).await?;
     Ok(visit.done(&format!("Deleted {} of {entity}.", key.name()), &visit.link("/quotas", &[])))
 }

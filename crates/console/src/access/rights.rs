@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use ottla_admin::acls;
 use ottla_client_sdk::{Acl, AclFilter, ErrorCode, Operation, PatternType, Permission, ResourceType};
 
 use super::{delete_cell, panel, select_field, text_field};
@@ -68,6 +69,7 @@ fn table(visit: &Visit, acls: &[Acl]) -> Markup {
                 td {
                     span.mono { (acl.resource) }
                     @if acl.pattern_type == PatternType::Prefixed { " " (page::badge(Tone::Info, "prefix")) }
+                    @else if acl.resource != "*" && acl.resource.contains('*') { " " (page::badge(Tone::Warn, "literal")) }
                 }
                 td.mono { (acl.host) }
                 (delete_cell(visit, "/rights/delete", &format!("Delete this ACL: {acl}?"), &fields_of(acl)))
@@ -94,20 +96,9 @@ fn table(visit: &Visit, acls: &[Acl]) -> Markup {
 
 pub(super) async fn add(visit: Visit) -> Result<Response, Failure> {
     let acl = read(&visit.form)?;
-    if is_mistyped_group(&acl.principal) {
-        return Err(Failure::bad_request(
-            "This principal would match nobody. Write Group:NAME with a full name, or Group:* for all groups.",
-        ));
-    }
+    acls::check_effect(&acl).map_err(|why| Failure::bad_request(format!("The ACL was not added: {why}.")))?;
     visit.admin().create_acls(std::slice::from_ref(&acl)).await?;
     Ok(visit.done(&format!("Added: {acl}."), &visit.link("/rights", &[])))
-}
-
-/// Unknown types are accepted, since Kafka's plugins can define their own.
-fn is_mistyped_group(principal: &str) -> bool {
-    let Some((kind, name)) = principal.split_once(':') else { return false };
-    let is_prefix = name.len() > 1 && name.ends_with('*');
-    kind.trim().eq_ignore_ascii_case("Group") && (kind != "Group" || name != name.trim() || is_prefix)
 }
 
 pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
@@ -118,15 +109,4 @@ pub(super) async fn delete(visit: Visit) -> Result<Response, Failure> {
         return Err(Failure::not_found(format!("This ACL does not exist: {acl}.")));
     }
     Ok(visit.done(&format!("Deleted: {acl}."), &visit.link("/rights", &[])))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_group_that_would_match_nobody_is_recognized() {
-        assert_eq!(["group:ops", "Group: ops", "Group:op*"].map(is_mistyped_group), [true; 3]);
-        assert_eq!(["Group:site ops", "Group:*", "Role:op*"].map(is_mistyped_group), [false; 3]);
-    }
 }

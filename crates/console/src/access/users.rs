@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use ottla_admin::principals::check_new_user;
 use ottla_client_sdk::{ScramMechanism, User};
 
 use super::{delete_cell, panel, text_field};
@@ -58,6 +59,11 @@ pub(super) async fn save(visit: Visit) -> Result<Response, Failure> {
         return Err(Failure::bad_request(NO_PASSWORDS));
     }
     let (name, password) = (visit.form.required("name")?, visit.form.required("password")?);
+    if let Err(why) = check_new_user(name)
+        && !visit.admin().list_users().await?.iter().any(|user| user.name == name)
+    {
+        return Err(Failure::bad_request(format!("The user was not created: {why}.")));
+    }
     for mechanism in ScramMechanism::ALL {
         visit.admin().set_password(name, mechanism, password).await?;
     }

@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use ottla_admin::lag::{self, Committed};
 use ottla_admin::lookups::{Lookups, PATIENCE};
 use ottla_admin::offset_spec::OffsetSpec;
+use ottla_admin::omissions;
 use ottla_admin::reset::{self, Outcome, Target};
 use ottla_admin::times::parse_timestamp_in_utc;
 use ottla_admin::units::count_text;
@@ -137,9 +138,16 @@ async fn plan(
     }
     let mut lookups = Lookups::partial(&admin, PATIENCE);
     let mut plan = reset::plan(&mut lookups, &places, committed, target).await?;
-    let offsets = plan.offsets().into_iter();
+    let offsets = plan.offsets();
+    if offsets.len() < places.len() {
+        omissions::report(format!(
+            "the reset would change only {} of {} partitions",
+            offsets.len(),
+            places.len()
+        ));
+    }
     let offsets: String =
-        offsets.map(|(place, new)| format!("{}:{}:{new} ", place.topic, place.partition)).collect();
+        offsets.iter().map(|(place, new)| format!("{}:{}:{new} ", place.topic, place.partition)).collect();
     let table = Table::new(visit, ["Topic", "#Partition", "#Current", "#New", "Effect", "#New lag"]);
     table.sort(&mut plan.partitions, |(place, committed, outcome)| {
         let (offset, lag) = match *outcome {
@@ -194,14 +202,17 @@ async fn plan(
     })
 }
 
-/// The partitions that the form selects, of those that the group is `known` to read or of a topic that it names.
+/// The partitions that the form selects, of the topics that the group is `known` to read or of one that the form names.
 async fn chosen_places(
     visit: &Visit,
     known: &BTreeSet<TopicPartition>,
 ) -> Result<BTreeSet<TopicPartition>, Failure> {
     let name = match (visit.query.get("topic"), known.first().zip(known.last())) {
         (Some(name), _) => name,
-        (None, _) if visit.query.number("partition")?.is_none() => return Ok(known.clone()),
+        (None, _) if visit.query.number("partition")?.is_none() => {
+            let admin = visit.admin();
+            return Ok(reset::whole_topics(&mut Lookups::complete(&admin), known.clone()).await?);
+        }
         (None, Some((first, last))) if first.topic == last.topic => first.topic.as_str(),
         (None, _) => return Err(Failure::bad_request("Choose the topic of this partition.")),
     };
@@ -261,6 +272,7 @@ mod tests {
     fn values_that_do_not_fit_the_target_are_refused() {
         for (to, value) in [
             ("time", ""),
+            ("time", "1200"),
             ("offset", "-1"),
             ("shift", "1.5"),
             ("x", "1"),

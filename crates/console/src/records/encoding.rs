@@ -2,9 +2,10 @@
 //! with that of the record that is copied.
 
 use maud::{Markup, html};
+use ottla_admin::key_placement::KeyPlacement;
 use ottla_admin::record_json::ParsedRecord;
-use ottla_admin::schemas::{Decoded, Encoder, Part};
-use ottla_client_sdk::ConsumerRecord;
+use ottla_admin::schemas::{Decoded, Encoder, Part, rules};
+use ottla_client_sdk::{ConsumerRecord, Partitioner};
 
 use super::content::Decoding;
 use super::single::find;
@@ -51,7 +52,7 @@ pub(super) async fn decode_copy(
     }
 }
 
-/// Replaces the JSON in a record that was typed.
+/// Replaces the JSON in a record that was typed, and checks the partition of a tombstone, which depends on the encoded key.
 pub(super) async fn encode(visit: &Visit, topic: &str, record: &mut ParsedRecord) -> Result<(), Failure> {
     for (part, bytes) in PARTS.into_iter().zip([&mut record.key, &mut record.value]) {
         let Some(bytes) = bytes else { continue };
@@ -69,7 +70,28 @@ pub(super) async fn encode(visit: &Visit, topic: &str, record: &mut ParsedRecord
             record.headers.extend(named.1.is_some().then_some(named));
         }
     }
+    check_tombstone(visit, topic, record).await
+}
+
+async fn check_tombstone(visit: &Visit, topic: &str, record: &ParsedRecord) -> Result<(), Failure> {
+    if let (Some(key), None, None) = (&record.key, &record.value, record.partition)
+        && let Some(placement) = KeyPlacement::of(&visit.client, topic).await
+        && let Some(partition) = placement.missed_partition(key, None, Partitioner::default())
+    {
+        return Err(Failure::bad_request(format!(
+            "The tombstone would miss its key, because this topic's producers use the partitioner {}. Enter the partition {partition}.",
+            placement.name
+        )));
+    }
     Ok(())
+}
+
+fn refuse_rule(rule: Option<String>) -> Result<(), Failure> {
+    rule.map_or(Ok(()), |rule| {
+        Err(Failure::bad_request(format!(
+            "The record was not sent: {rule}. Send it with a serializer that runs rules."
+        )))
+    })
 }
 
 async fn by_subject(visit: &Visit, part: Part, json: &str) -> Result<Vec<u8>, Failure> {
@@ -79,6 +101,7 @@ async fn by_subject(visit: &Visit, part: Part, json: &str) -> Result<Vec<u8>, Fa
         subject.ok_or_else(|| Failure::bad_request(format!("Enter the subject for the {}.", part.name())))?;
     let version = version_in(form, &name(part, "version"))?;
     let encoder = Encoder::new(&visit.registry, subject, version, form.get(&name(part, "message"))).await?;
+    refuse_rule(rules::of_subject(&visit.registry, subject, version).await?)?;
     encoder.encode(json).map_err(|reason| {
         let (part, version) = (part.name(), encoder.version);
         Failure::bad_request(format!("The {part} does not match version {version} of {subject}: {reason}"))
@@ -100,10 +123,11 @@ async fn as_original(
     let original = find(visit, &place).await?;
     let (header, bytes) = (part.header_of(&original), part.of(&original).unwrap_or_default());
     // Encoding need not give the same bytes again, and those of a key decide its partition and what it replaces.
-    let is_unchanged = matches!(
-        visit.decoder.decode(topic, part, header, bytes).await,
-        Decoded::Json { json: before, .. } if before == json
-    );
+    let decoded = visit.decoder.decode(topic, part, header, bytes).await;
+    let is_unchanged = matches!(&decoded, Decoded::Json { json: before, .. } if before == json);
+    if !is_unchanged && let Decoded::Json { id, .. } = decoded {
+        refuse_rule(rules::of_schema(&visit.registry, id, &part.subject(topic)).await?)?;
+    }
     let encoded = match is_unchanged {
         true => bytes.to_vec(),
         false => visit.decoder.encode_like(topic, part, header, bytes, json).await.map_err(|reason| {

@@ -2,6 +2,7 @@
 
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
+use ottla_admin::misspellings;
 use ottla_admin::schemas::{Registered, SchemaType, Source, Verdict, layout, without_comments};
 
 use super::{below_list, type_label, version_in, version_link};
@@ -31,6 +32,13 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
 
 pub(super) async fn submit(visit: Visit) -> Result<Response, Failure> {
     let (subject, source) = (visit.form.required("subject")?.trim(), source(&visit.form)?);
+    if visit.form.get("new").is_none()
+        && let Some(meant) = misspellings::of_subject(&visit.registry, subject).await?
+    {
+        return Err(Failure::bad_request(format!(
+            "The subject {subject} does not exist. Did you mean {meant}? If not, select New subject."
+        )));
+    }
     if visit.form.get("register").is_none() {
         return Ok(form(&visit, &visit.form, check(&visit, subject, &source).await?).into_response());
     }
@@ -81,6 +89,12 @@ fn form(visit: &Visit, fields: &Fields, result: Markup) -> Page {
         (page::field("Subject", "Serializers use TOPIC-value and TOPIC-key by default.", html! {
             input type="text" name="subject" value=(fields.text("subject")) required autocomplete="off" spellcheck="false";
         }))
+        @if visit.is_refused(PATH) || fields.get("new").is_some() {
+            label.check {
+                input type="checkbox" name="new" checked[fields.get("new").is_some()];
+                "New subject: accept a name that resembles an existing one"
+            }
+        }
         (page::field("Format", "", html! {
             select name="type" { @for kind in TYPES {
                 option value=(kind.name()) selected[kind.name() == fields.text("type")] { (type_label(kind)) }

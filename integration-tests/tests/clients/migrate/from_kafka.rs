@@ -99,8 +99,9 @@ fn furnish(kafka: &Kafka) {
         "topic create trimmed --partitions 2 --config remote.copy.lag.ms=1000 --config internal.segment.bytes=1048576",
     );
     for (partition, compression) in ["zstd", "gzip"].iter().enumerate() {
-        let options =
-            format!("--partition {partition} --compression {compression} --timestamp {LONG_AGO_MS}");
+        let options = format!(
+            "--partition {partition} --compression {compression} --timestamp {LONG_AGO_MS} --allow-expired"
+        );
         produce(at, &format!("trimmed {options}"), &"old\n".repeat(20));
         produce(at, &format!("trimmed {options}"), &"newer\n".repeat(20));
     }

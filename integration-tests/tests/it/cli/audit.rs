@@ -189,6 +189,7 @@ fn acls_of_a_group_are_separate_from_those_of_a_user_with_that_name() {
     assert_eq!(principals("acl add --principal-group ops --allow read --topic t"), ["Group:ops"]);
     let user = run(&broker, &words("acl add Group:ops --allow read --topic t"));
     assert!(text(&user.stderr).contains("use --principal-group ops"));
+    assert_eq!(principals("acl add User:Group:ops --allow read --topic t"), ["User:Group:ops"]);
     assert_eq!(principals("acl list --principal-group Group:ops"), ["Group:ops"]);
     for line in [
         "acl add --principal-group op* --allow read --topic t",

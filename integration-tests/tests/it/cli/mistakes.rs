@@ -1,8 +1,9 @@
 //! Commands with everyday mistakes: they change nothing, and say what would work.
 
+use ottla_client_sdk::{Acl, Operation, ResourceType};
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::cli::{TIMEOUT, quick_groups, rows, run, run_with, said, said_with, text};
-use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
+use ottla_integration_tests::{Broker, BrokerOptions, Cluster, sdk, wait_until};
 use tempfile::NamedTempFile;
 
 fn words(line: &str) -> Vec<&str> {
@@ -120,10 +121,70 @@ fn a_reset_sets_no_offset_unless_the_user_may_read_every_topic() {
 }
 
 #[test]
-fn the_short_key_option_warns_if_its_value_looks_like_a_key() {
+fn a_reset_covers_partitions_without_a_commit_and_refuses_implausible_targets() {
+    let broker = Broker::start_with(&[("ottla.console.hosts", "node")]);
+    said(&broker, &words("topic create t -p 3"));
+    said_with(&broker, &words("produce t -p 1"), b"a\n");
+    said(&broker, &words("group reset billing -t t -p 0 --to end"));
+    for (line, advice) in [
+        ("billing --all-topics --shift 1", "t-1: there is no committed offset"),
+        ("billing --all-topics --to @1200", "since 1970"),
+        ("billing --all-topics --to 1200", "--to end"),
+        ("biling -t t --to end", "--new"),
+    ] {
+        assert!(errors(&broker.bootstrap(), &format!("group reset {line}"), 2).contains(advice), "{line}");
+    }
+    let preview = |query: &str| {
+        let path = format!("/console/group/reset?name=billing&{query}");
+        ottla_integration_tests::http::get(broker.http_port(), &path).expect("a page").1
+    };
+    assert!(preview("to=latest").contains("t:0:0 t:1:1 t:2:0"));
+    assert!(preview("to=time&value=1200").contains("since 1970"));
+    assert_eq!(rows(&broker, &words("group reset billing --all-topics --to beginning")).len(), 3);
+    said(&broker, &words("group reset biling -t t --to end --new"));
+}
+
+#[test]
+fn acls_without_effect_are_not_added_and_literal_names_differ_from_prefixes() {
+    let (broker, _, _password) = with_user(BrokerOptions::default());
+    for line in ["Group:interns --topic t", "user:erin --topic t", "erin\r --topic t", "erin --group *-eu"] {
+        errors(&broker.bootstrap(), &format!("acl add --deny read {line}"), 2);
+    }
+    errors(&broker.bootstrap(), "user create user:erin", 2);
+    sdk::run(async {
+        let literal = Acl::deny("User:erin", Operation::Read, ResourceType::Topic, "shop.*");
+        sdk::client(&broker.bootstrap()).await.admin().create_acls(&[literal]).await.expect("added");
+    });
+    said(&broker, &words("acl add erin --deny read --topic shop.*"));
+    errors(&broker.bootstrap(), "acl remove erin --topic shop.* --topic other", 3);
+    let listed = said(&broker, &words("acl list"));
+    assert!(
+        listed.lines().count() == 3 && listed.contains("LITERAL") && listed.contains("PREFIXED"),
+        "{listed}"
+    );
+    assert_eq!(rows(&broker, &words("acl remove erin --topic shop.*")).len(), 2);
+}
+
+#[test]
+fn a_replay_that_cannot_check_for_newer_values_sends_no_keys() {
+    let (broker, secured, password) = with_user(BrokerOptions::default());
+    said(&broker, &words("topic create dlq t"));
+    said_with(&broker, &words("produce dlq --key k"), b"v\n");
+    said(&broker, &words("acl add app --allow read --topic dlq --group *"));
+    said(&broker, &words("acl add app --allow write --topic t --transactional-id *"));
+    let line = format!("replay dlq --into t --yes {}", login(&password));
+    assert!(errors(&secured, &line, 1).contains("DescribeConfigs"));
+    said(&broker, &words("acl add app --allow describe-configs --topic t"));
+    assert_eq!(errors(&secured, &line, 0), "1 record replayed from dlq\n");
+}
+
+#[test]
+fn the_short_key_option_is_refused_if_its_value_looks_like_a_key() {
     let broker = Broker::start_default();
     said(&broker, &words("topic create t"));
-    assert!(errors(&broker.bootstrap(), "produce t -k anna", 0).contains("use --key anna"));
+    assert!(errors(&broker.bootstrap(), "produce t -k anna", 2).contains("use --key anna"));
+    assert_eq!(said(&broker, &words("consume t")), "");
+    errors(&broker.bootstrap(), "produce t --key-separator anna", 0);
     assert!(!errors(&broker.bootstrap(), "produce t -k :", 0).contains("warning"));
 }
 
@@ -155,7 +216,7 @@ fn a_record_above_the_limit_for_requests_is_not_retried_if_the_limit_can_be_read
 }
 
 #[test]
-fn a_misspelled_subject_gets_the_nearest_one() {
+fn a_misspelled_subject_is_refused_and_a_new_one_is_not() {
     let listener = format!("127.0.0.1:{}", free_port());
     let broker = BrokerOptions::default().set("ottla.registry.listener", listener).start();
     let file = NamedTempFile::with_suffix(".avsc").expect("a file");
@@ -163,14 +224,21 @@ fn a_misspelled_subject_gets_the_nearest_one() {
     let path = file.path().display();
     said(&broker, &words(&format!("schema register orders-value {path}")));
     for (line, code) in [
-        (format!("schema check order-value {path}").as_str(), 0),
-        ("schema compatibility order-value --set none", 0),
+        (format!("schema check order-value {path}").as_str(), 2),
+        ("schema compatibility order-value --set none", 2),
         ("produce orders --schema order-value", 3),
-        (format!("schema register order-value {path}").as_str(), 0),
+        (format!("schema register order-value {path}").as_str(), 2),
     ] {
         assert!(errors(&broker.bootstrap(), line, code).contains("did you mean orders-value?"), "{line}");
     }
-    for line in ["check orders-value", "register order-value", "register orders-key"] {
+    for line in [
+        "check orders-value",
+        "check users-value",
+        "check order-value --new",
+        "register order-value --new",
+        "register order-value",
+        "register orders-key",
+    ] {
         assert_eq!(errors(&broker.bootstrap(), &format!("schema {line} {path}"), 0), "", "{line}");
     }
 }

@@ -1,6 +1,10 @@
-//! The warnings of `ottla produce`.
+//! The refusals and warnings of `ottla produce`.
+
+use std::io::Seek as _;
 
 use ottla_integration_tests::Broker;
+use ottla_integration_tests::cli::{command, text};
+use tempfile::NamedTempFile;
 
 use super::find::run;
 
@@ -10,16 +14,42 @@ fn check(broker: &Broker, options: &str, input: &str, expected: Option<&str>) {
     assert!(errors.contains(expected.unwrap_or_default()), "{options}: {errors}");
 }
 
-#[test]
-fn only_surprising_input_causes_a_warning() {
-    let broker = Broker::start_default();
-    check(&broker, "t", "v", Some("t did not exist and was created"));
-    check(&broker, "other --transaction", "v", Some("was created"));
-    check(&broker, "t", "v", None);
+#[track_caller]
+fn refused(broker: &Broker, options: &str, input: &str, advice: &str) {
+    let (_, errors) = run(broker, &format!("produce {options}"), &format!("{input}\n"), 2);
+    assert!(errors.contains(advice) && !errors.contains("record to"), "{options}: {errors}");
+}
 
+fn file(content: &str) -> NamedTempFile {
+    let file = NamedTempFile::new().expect("a file");
+    std::fs::write(&file, content).expect("a file");
+    file
+}
+
+fn keyed(value: &str) -> String {
+    (0..20).map(|n| format!("{n}:{value}\n")).collect()
+}
+
+#[test]
+fn a_topic_is_created_with_a_warning_unless_its_name_is_a_misspelling() {
+    let broker = Broker::start_default();
+    check(&broker, "orders", "v", Some("orders did not exist and was created"));
+    check(&broker, "orders-v2 --transaction", "v", Some("was created"));
+    check(&broker, "orders", "v", None);
+    refused(&broker, "ordres", "v", "did you mean orders?");
+    run(&broker, "topic describe ordres", "", 3);
+}
+
+#[test]
+fn records_that_would_expire_at_once_are_refused() {
+    let broker = Broker::start_default();
     let old = r#"{"value":"v","timestamp_ms":1000000000000}"#;
-    check(&broker, "t --json", old, Some("retention"));
-    check(&broker, "t --timestamp 2001-01-01T00:00:00Z", "v", Some("retention"));
+    refused(&broker, "t --json", old, "retention of topic t is 7d");
+    run(&broker, "topic create t", "", 0);
+    refused(&broker, "t --json", old, "--allow-expired");
+    refused(&broker, "t --timestamp 2001-01-01T00:00:00Z", "v", "--allow-expired");
+    check(&broker, "t --json --allow-expired", old, None);
+    check(&broker, "t --json --timestamp 1h", old, None);
     for (topic, setting) in [
         ("a", "retention.ms=-1"),
         ("b", "cleanup.policy=compact"),
@@ -28,11 +58,65 @@ fn only_surprising_input_causes_a_warning() {
         run(&broker, &format!("topic create {topic} --config {setting}"), "", 0);
         check(&broker, &format!("{topic} --key k --timestamp 2001-01-01T00:00:00Z"), "v", None);
     }
+}
 
-    check(&broker, "a --json", r#"{"value":"\ufffd","offset":0,"timestamp":5}"#, Some("U+FFFD"));
-    check(&broker, "a --json", r#"{"value":"\ufffd","offset":0,"timestamp_ms":5}"#, None);
-    check(&broker, "a -k :", "k:null", Some("tombstone"));
-    check(&broker, "a --exact", "\u{fffd}", None);
+#[test]
+fn damaged_and_incomplete_records_are_refused() {
+    let broker = Broker::start_default();
+    run(&broker, "topic create t --config retention.ms=-1", "", 0);
+    for (options, line, advice, intent) in [
+        ("t --json", r#"{"key":"k"}"#, "has no \"value\"", "--tombstones"),
+        ("t --json", r#"{"value":"v","timestamp_ms":1769860800}"#, "looks like seconds", "--exact"),
+        ("t --json", r#"{"value":"\ufffd","offset":0,"timestamp":5}"#, "U+FFFD", "--exact"),
+        ("t", "\0\u{fffd}", "U+FFFD", "--exact"),
+        ("t -k :", "k:null", "tombstone", "--exact"),
+    ] {
+        refused(&broker, options, line, advice);
+        check(&broker, &format!("{options} {intent}"), line, None);
+    }
+    check(&broker, "t --json", r#"{"value":"\ufffd","offset":0,"timestamp_ms":5}"#, None);
+    check(&broker, "t", "a log line with \u{fffd}", None);
+}
+
+#[test]
+fn a_file_is_checked_before_its_first_record_is_sent() {
+    let broker = Broker::start_default();
+    run(&broker, "topic create t", "", 0);
+    let export = file("{\"value\":\"a\"}\n{\"kind\":\"omission\",\"text\":\"t-1 is offline\"}\n");
+    refused(
+        &broker,
+        &format!("t --json {}", export.path().display()),
+        "",
+        "line 2: the export is incomplete (t-1",
+    );
+    let redirected = |file: &NamedTempFile, start: u64| {
+        let mut input = file.reopen().expect("a file");
+        input.seek(std::io::SeekFrom::Start(start)).expect("a position");
+        command(&broker, &["produce", "t", "--json"]).stdin(input).output().expect("it runs")
+    };
+    assert!(text(&redirected(&export, 0).stderr).contains("nothing was sent"));
+    assert!(redirected(&file("header\n{\"value\":\"b\"}\n"), 7).status.success());
+    assert_eq!(run(&broker, "consume t", "", 0).0, "b\n");
+}
+
+#[test]
+fn tombstones_reach_the_partitions_of_their_keys() {
+    let broker = Broker::start_default();
+    let (known, custom) =
+        (file("partitioner=consistent_random\n"), file("partitioner.class=com.example.Mine\n"));
+    let with_file =
+        |file: &NamedTempFile| format!("t -k : --tombstones --command-config {}", file.path().display());
+    run(&broker, "topic create t --partitions 8 --config cleanup.policy=compact", "", 0);
+    for line in ["-P -t t -K : -Z".to_owned(), format!("produce {}", with_file(&known))] {
+        run(&broker, "produce t -k : --partitioner consistent_random", &keyed("v"), 0);
+        assert!(!run(&broker, &line, &keyed(""), 0).1.contains("warning"));
+    }
+    let places = run(&broker, r"consume t --kcat-format %k:%p\n", "", 0).0;
+    assert_eq!(std::collections::BTreeSet::from_iter(places.lines()).len(), 20);
+    refused(&broker, &with_file(&custom), "abc:", "com.example.Mine");
+    // Murmur2 maps this key to partition 3, and CRC-32 to partition 2.
+    refused(&broker, "t -k : --tombstones", "abc:", "use --partitioner consistent_random");
+    refused(&broker, "t --json", r#"{"key":"abc","value":"v","partition":0}"#, "miss partition 2");
 }
 
 #[test]
@@ -50,7 +134,6 @@ fn an_explicit_partitioner_overrides_the_input() {
     let (_, errors) = run(&broker, "produce t --json", &format!("{}\n{}\n", line(3), line(8)), 3);
     assert!(errors.contains("use --partitioner"), "{errors}");
 
-    let keyed: String = (0..20).map(|n| format!("{n}:v\n")).collect();
-    run(&broker, "produce crc -k : --partitioner consistent_random", &keyed, 0);
+    run(&broker, "produce crc -k : --partitioner consistent_random", &keyed("v"), 0);
     check(&broker, "t --json", &run(&broker, "consume crc --output json", "", 0).0, None);
 }

@@ -73,6 +73,8 @@ fn a_quota_that_would_limit_nobody_is_refused() {
         ("set --produce 1MiB", 2, "an entity is required"),
         ("set alice", 2, "--produce"),
         ("set * --produce 1MiB", 2, "--default-user"),
+        ("set Group:ops --produce 1MiB", 2, "groups of users"),
+        ("set user:alice --produce 1MiB", 2, "did you mean alice?"),
         ("set alice --produce 0", 2, "at least 1"),
         ("set alice --mutations NaN", 2, "greater than 0"),
         ("set alice --connections 1", 2, "for addresses"),

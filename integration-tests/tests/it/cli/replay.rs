@@ -19,7 +19,8 @@ fn ok(broker: &Broker, line: &str) -> String {
 /// Replays the topic `dlq`. Returns the number of records that were sent, and standard error.
 fn replay(broker: &Broker, options: &str, code: i32) -> (u64, String) {
     let (output, errors) = run(broker, format!("replay dlq --yes --output json {options}").trim(), "", code);
-    let result: Value = serde_json::from_str(output.lines().last().expect("a result")).expect("JSON");
+    let mut rows = output.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    let result = rows.find(|row| row["kind"] == "result").expect("a result");
     assert_eq!(result["complete"], code == 0);
     (result["sent"].as_u64().expect("a count"), errors)
 }
@@ -62,7 +63,12 @@ fn overlapping_ranges_send_each_record_once() {
 
     // Another destination, filter or topic id has its own progress.
     assert_eq!(replay(&broker, "--into other", 0).0, 10);
-    assert_eq!(replay(&broker, "--into t --filter offset<3", 0).0, 3);
+    assert!(
+        run(&broker, "replay dlq --into t --filter offset<3 --yes", "", 2)
+            .1
+            .contains("already handled 3 records")
+    );
+    assert_eq!(replay(&broker, "--into t --filter offset<3 --allow-duplicates", 0).0, 3);
     ok(&broker, "topic delete dlq");
     run(&broker, "produce dlq", "new\n", 0);
     assert_eq!(replay(&broker, "--into t", 0).0, 1);
@@ -133,7 +139,7 @@ fn missing_payloads_come_from_exactly_the_original_offset() {
     ok(&broker, "topic purge t --before 1");
     run(&broker, "produce dlq --json", &[0, 1, 2, 99].map(|offset| letter("t", 0, offset, None)).concat(), 0);
     let (sent, errors) = replay(&broker, "", 1);
-    assert!(sent == 1 && errors.contains("t is compacted"), "{errors}");
+    assert!(sent == 1 && errors.contains("has been deleted"), "{errors}");
     let [record] = &rows(&broker, &["consume", "t", "--from", "4"])[..] else { panic!("not one record") };
     assert_eq!((&record["key"], &record["value"]), (&json!("b"), &json!("{\"n\":1}")));
     assert_eq!(record["headers"].as_array().map(Vec::len), Some(4));
@@ -184,6 +190,8 @@ fn dead_letters_of_the_client_return_to_their_partition() {
     });
     assert_eq!(replay(&broker, "--header __dlq.errors.group=g", 0), (2, String::new()));
     assert_eq!(ok(&broker, "consume t --kcat-format %p:%k:%S,"), "5:abc:1,5:abc:-1,".repeat(2));
+    ok(&broker, "topic create fewer --partitions 6");
+    assert!(replay(&broker, "--into fewer", 1).1.contains("use --by-key"));
     replay(&broker, "--into other --by-key", 0);
     assert_eq!(ok(&broker, "consume other --kcat-format %p"), "33");
 }
@@ -374,10 +382,7 @@ fn the_plan_warns_of_possible_duplicates() {
     run(&broker, produce_old, &letter("t", 0, 0, Some("v")), 0);
     run(&broker, "produce dlq --json", &letter("t", 0, 0, Some("v")), 0);
     let (_, errors) = replay(&broker, "", 0);
-    assert!(
-        errors.contains("1 record older than 60m") && errors.contains("1 dead letter with the same"),
-        "{errors}"
-    );
+    assert!(errors.contains("1 record older than 60m"), "{errors}");
     run(&broker, produce_old, &letter("t", 0, 1, Some("v")), 0);
     let (_, errors) = run(&broker, "replay dlq --into t --dry-run", "", 0);
     assert!(errors.contains("2 records may already have been sent"), "{errors}");
@@ -409,20 +414,77 @@ fn records_that_were_deleted_before_their_replay_are_reported() {
     run(&broker, "produce dlq --transaction", &numbers(5), 0);
     replay(&broker, "--into t --to 1", 0);
     ok(&broker, "topic purge dlq --before 3");
-    for command in ["consume dlq", "replay dlq --into t --dry-run"] {
-        assert!(run(&broker, &format!("{command} --from 2"), "", 0).1.contains("offset 2 has been deleted"));
-    }
-    assert!(replay(&broker, "--into t", 0).1.contains("between offsets 1 and 2 were deleted"));
+    assert!(
+        run(&broker, "replay dlq --into t --dry-run --from 2", "", 1).1.contains("offset 2 has been deleted")
+    );
+    assert!(replay(&broker, "--into t", 1).1.contains("between offsets 1 and 2 were deleted"));
     ok(&broker, "topic purge dlq --before 6");
     assert_eq!(replay(&broker, "--into t", 0), (0, String::new()));
 }
 
 #[test]
-fn a_source_with_another_partitioner_is_reported() {
+fn keys_are_not_placed_by_another_partitioner_than_in_the_source() {
     let broker = Broker::start_default();
     ok(&broker, "topic create dlq t --partitions 8");
-    for (partitioner, warns) in [("murmur2_random", false), ("consistent_random", true)] {
-        run(&broker, &format!("produce dlq -k : --partitioner {partitioner}"), "abc:1\n", 0);
-        assert_eq!(replay(&broker, "--into t", 0).1.contains("--partitioner"), warns);
+    let keyed: String = (0..20).map(|n| format!("{n}:v\n")).collect();
+    run(&broker, "produce dlq -k : --partitioner consistent_random", &keyed, 0);
+    let (sent, errors) = replay(&broker, "--into t", 1);
+    assert!(sent == 0 && errors.contains("use --partitioner consistent_random"), "{errors}");
+    assert_eq!(replay(&broker, "--into t --partitioner consistent_random", 0), (20, String::new()));
+}
+
+#[test]
+fn dead_letters_do_not_replace_newer_values_in_a_compacted_topic() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create t --config cleanup.policy=compact");
+    run(&broker, "produce t -k : --tombstones", "changed:1\ndeleted:1\nsame:1\nchanged:2\ndeleted:\n", 0);
+    for (offset, key) in (0..).zip(["changed", "deleted", "same"]) {
+        let line =
+            letter("t", 0, offset, Some("corrected")).replacen('{', &format!("{{\"key\":\"{key}\","), 1);
+        run(&broker, "produce dlq --json", &line, 0);
     }
+    let (sent, errors) = replay(&broker, "", 1);
+    assert!(sent == 1 && errors.contains("use --overwrite"), "{errors}");
+    assert_eq!(ok(&broker, "consume t --latest -k :"), "changed:2\nsame:corrected\n");
+    assert_eq!(replay(&broker, "--overwrite", 0), (2, String::new()));
+}
+
+#[test]
+fn a_replayed_value_is_not_newer_than_the_rest_of_its_source() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create t --config cleanup.policy=compact");
+    run(&broker, "produce dlq -k : --timestamp 1h", "a:1\na:2\nb:old\n", 0);
+    run(&broker, "produce t -k :", "b:new\n", 0);
+    assert_eq!(replay(&broker, "--into t --to 1", 0).0, 1);
+    assert_eq!(replay(&broker, "--into t", 1).0, 1);
+    assert_eq!(ok(&broker, "consume t --latest -k :"), "b:new\na:2\n");
+}
+
+#[test]
+fn a_time_range_is_exact_and_leaves_other_records_for_later() {
+    let broker = Broker::start_with(&[("log.retention.ms", "-1")]);
+    ok(&broker, "topic create dlq t");
+    let lines = [5, 10, 6, 20, 19, 30]
+        .map(|ms| format!("{}\n", json!({"value": format!("{ms},"), "timestamp_ms": ms})));
+    run(&broker, "produce dlq --json", &lines.concat(), 0);
+    for options in ["--from @10 --to @20", "", "--from @10 --to @20 --again", ""] {
+        assert_eq!(replay(&broker, format!("--into t {options}").trim(), 0).1, "");
+    }
+    assert_eq!(ok(&broker, "consume t --kcat-format %s"), "10,19,5,6,20,30,10,19,");
+}
+
+#[test]
+fn the_same_record_from_two_groups_is_refused() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t");
+    for group in ["a", "b"] {
+        run(
+            &broker,
+            &format!("produce dlq --json -H __dlq.errors.group={group}"),
+            &letter("t", 0, 0, Some("v")),
+            0,
+        );
+    }
+    assert!(run(&broker, "replay dlq --yes", "", 2).1.contains("select one group"));
+    assert_eq!(replay(&broker, "--header __dlq.errors.group=a", 0), (1, String::new()));
 }

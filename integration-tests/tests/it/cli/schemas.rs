@@ -2,7 +2,7 @@
 
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::cli::{rows, run_with, said, said_with, text};
-use ottla_integration_tests::{Broker, BrokerOptions};
+use ottla_integration_tests::{Broker, BrokerOptions, http};
 use serde_json::json;
 
 const MONEY: &str = r#"{"type":"record","name":"Money","fields":[{"name":"cents","type":"long"}]}"#;
@@ -94,6 +94,23 @@ fn json_becomes_records_and_json_again_and_nothing_is_lost() {
 
     let (_, output) = outcome(&broker, "produce t --key {} --key-schema t-key", "a\n\nb\n");
     assert!(output.contains("3 records"), "an empty value without a schema is a record: {output}");
+}
+
+#[test]
+fn a_masking_rule_is_not_ignored() {
+    let port = free_port();
+    let broker = BrokerOptions::default().set("ottla.registry.listener", format!("127.0.0.1:{port}")).start();
+    said_with(&broker, &words("schema register t-value -"), MONEY.as_bytes());
+    let rule =
+        json!({"name": "mask", "kind": "TRANSFORM", "type": "CEL_FIELD", "mode": "WRITE", "expr": "0"});
+    let body = json!({"ruleSet": {"domainRules": [rule]}}).to_string();
+    assert_eq!(http::send(port, "POST", "/subjects/t-value/versions", &body).expect("an answer").0, 200);
+    for (options, expected) in [("", 2), ("--schema-version 1", 2), ("--skip-rules", 0)] {
+        let (code, output) =
+            outcome(&broker, &format!("produce t --schema t-value {options}"), "{\"cents\":5}\n");
+        assert!(code == expected && output.contains("rule \"mask\"") == (code == 2), "{options}: {output}");
+    }
+    assert_eq!(rows(&broker, &words("consume t")).len(), 1);
 }
 
 #[test]

@@ -256,7 +256,7 @@ fn compaction_causes_no_false_loss() {
 fn verify_finds_missing_duplicate_and_altered_rows() {
     let broker = options().start();
     let lake = Lake::new(&broker);
-    lake.ottla("topic create t other");
+    lake.ottla("topic create t other -c retention.ms=-1");
     let mut files = Vec::new();
     for (topic, value) in [("t", "a"), ("t", "b"), ("other", "x")] {
         lake.produce(&format!("{topic} --timestamp 1700000000000"), value);

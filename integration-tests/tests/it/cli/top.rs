@@ -77,9 +77,9 @@ fn the_last_write_is_a_timestamp_where_the_brokers_remember_none() {
     said(&broker, &["topic", "create", "empty", "old", "used", "--partitions", "2"]);
     let records = br#"{"partition": 0, "timestamp_ms": 7000, "value": "a"}
         {"partition": 1, "timestamp_ms": 5000, "value": "b"}"#;
-    said_with(&broker, &["produce", "old", "--json"], records);
+    said_with(&broker, &["produce", "old", "--json", "--allow-expired"], records);
     broker.restart();
-    said_with(&broker, &["produce", "used", "--json"], records);
+    said_with(&broker, &["produce", "used", "--json", "--allow-expired"], records);
     said(&broker, &["consume", "used"]);
 
     let listed = rows(&broker, &["topic", "list", "--last-used"]);

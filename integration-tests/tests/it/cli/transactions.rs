@@ -62,9 +62,9 @@ fn assert_fails(output: &Output, code: i32, words: &str) {
 #[test]
 fn latest_ignores_open_and_aborted_transactions() {
     let broker = broker();
-    said_with(&broker, &["produce", "t", "-p", "0", "-k", "p"], b"opcommitted\n");
+    said_with(&broker, &["produce", "t", "-p", "0", "--key-separator", "p"], b"opcommitted\n");
     // The separator splits `open` into the same key and another value.
-    let mut child = open_transaction(&broker, "id", &["-k", "p"]);
+    let mut child = open_transaction(&broker, "id", &["--key-separator", "p"]);
     let output = run(&broker, &["consume", "t", "--latest"]);
     assert_eq!(text(&output.stdout), "committed\n");
     assert_eq!((output.status.code(), text(&output.stderr)), (Some(0), String::new()));

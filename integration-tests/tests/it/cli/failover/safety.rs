@@ -76,7 +76,7 @@ fn a_failback_brings_back_purged_records_unless_they_have_expired() {
     let (old, new, saved) = (broker(), broker(), directory());
     produce(&old, "purged", "0\n1\n");
     let lines = b"{\"value\": \"0\", \"timestamp_ms\": 1500000000000}\n";
-    said_with(&old, &["produce", "expired", "--json"], lines);
+    said_with(&old, &["produce", "expired", "--json", "--allow-expired"], lines);
     produce(&old, "expired", "1\n");
     ottla(&new, &format!("migrate --from {}", old.bootstrap()));
     for topic in ["expired", "purged"] {
