@@ -4,7 +4,6 @@ use std::io::IsTerminal as _;
 
 use clap::Args;
 use ottla_admin::filter::{Condition, Expression, Filter, Search};
-use ottla_admin::time_range::OrderCheck;
 use ottla_admin::units::count_text;
 use ottla_protocol::text::counted;
 
@@ -55,15 +54,4 @@ pub fn report_matches(search: &Search) {
         let searched = counted(count_text(report.searched), "record");
         remark(&format!("{} of {searched} matched", count_text(report.matched)));
     }
-}
-
-/// Reports timestamps that are or may be out of order, with the option that selects the exact time range.
-pub fn report_time_order(check: &OrderCheck) {
-    let Some(finding) = check.finding().or_else(|| check.caveat()) else { return };
-    let range = check.range();
-    let omit = if range.to_ms.is_some() { "omit --to and " } else { "" };
-    // An age such as `--from 2h` would start later in the next run.
-    let from = range.from_ms.map(|ms| format!("--from @{ms} ")).unwrap_or_default();
-    remark(&format!("ottla: {finding}"));
-    remark(&format!("  hint: for the exact time range, {omit}use {from}--filter \"{}\"", range.filter()));
 }

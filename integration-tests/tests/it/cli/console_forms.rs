@@ -31,14 +31,45 @@ fn post(broker: &Broker, path: &str, fields: &str) -> String {
     request(broker, &format!("POST /console/{path}"), between("set-cookie: ", ';'), &body)
 }
 
+#[track_caller]
+fn assert_refused(broker: &Broker, path: &str, fields: &str, reason: &str) {
+    let response = post(broker, path, fields);
+    assert!(response.starts_with("HTTP/1.1 40") && response.contains(reason), "{fields}: {response}");
+}
+
+#[track_caller]
+fn assert_accepted(broker: &Broker, path: &str, fields: &str) {
+    let response = post(broker, path, fields);
+    assert!(response.starts_with("HTTP/1.1 303"), "{fields}: {response}");
+}
+
 #[test]
-fn forms_that_would_have_no_effect_or_do_harm_are_refused() {
+fn acls_quotas_and_users_that_match_nobody_are_refused() {
+    let broker = Broker::start_with(&[
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:ANONYMOUS"),
+        ("ottla.console.listener", "PLAINTEXT"),
+    ]);
+    let acl =
+        |fields: &str| format!("permission=DENY&operation=READ&resource_type=TOPIC&pattern=LITERAL&{fields}");
+    assert_refused(&broker, "rights", &acl("principal=User:erin&resource=shop.*"), "not a wildcard");
+    assert_refused(&broker, "rights", &acl("principal=user:erin&resource=t"), "would match nobody");
+    assert_refused(&broker, "rights", &acl("principal=User:erin+&resource=t"), "has a space");
+    assert_accepted(&broker, "rights", &acl("principal=User:erin&resource=t"));
+
+    let quota = |user: &str| format!("key=producer_byte_rate&value=1MiB&user={user}");
+    assert_refused(&broker, "quotas", &quota("User:erin"), "did you mean erin?");
+    assert_refused(&broker, "quotas/delete", &quota("erin"), "is not set");
+    assert_accepted(&broker, "quotas", &quota("erin"));
+    assert_accepted(&broker, "quotas/delete", &quota("erin"));
+    assert_refused(&broker, "users", "name=erin+&password=dummy", "has a space");
+}
+
+#[test]
+fn unmasked_records_stray_tombstones_and_misspelled_subjects_are_refused() {
     let registry = free_port();
-    let broker = BrokerOptions::default()
-        .set("ottla.registry.listener", format!("127.0.0.1:{registry}"))
-        .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
-        .set("super.users", "User:ANONYMOUS")
-        .start();
+    let broker =
+        BrokerOptions::default().set("ottla.registry.listener", format!("127.0.0.1:{registry}")).start();
     let rule =
         json!({"name": "mask", "kind": "TRANSFORM", "type": "CEL_FIELD", "mode": "WRITE", "expr": "0"});
     let body = json!({"schema": "\"long\"", "ruleSet": {"domainRules": [rule]}}).to_string();
@@ -52,37 +83,14 @@ fn forms_that_would_have_no_effect_or_do_harm_are_refused() {
     run(&broker, "produce t -p 0 --schema orders-value --skip-rules", "1\n", 0);
     let last = run(&broker, "consume t -p 0 --tail 1 --kcat-format %o", "", 0).0;
 
-    let acl =
-        |fields: &str| format!("permission=DENY&operation=READ&resource_type=TOPIC&pattern=LITERAL&{fields}");
-    let quota = |fields: &str| format!("key=producer_byte_rate&value=1MiB&{fields}");
+    let original = format!("value_as=original&original=0-{last}");
+    for encoding in ["value_as=subject&value_subject=orders-value", &original] {
+        assert_refused(&broker, "records/send", &format!("topic=t&value=2&{encoding}"), "has the rule");
+    }
+    assert_refused(&broker, "records/send", "topic=t&key=abc&tombstone=on", "Enter the partition 2");
+    assert_accepted(&broker, "records/send", "topic=t&key=abc&tombstone=on&partition=2");
+
     let schema = "subject=order-value&type=AVRO&schema=%22int%22&register=on";
-    for (path, fields, reason) in [
-        ("rights", acl("principal=User:erin&resource=shop.*"), "not a wildcard"),
-        ("rights", acl("principal=user:erin&resource=t"), "would match nobody"),
-        ("rights", acl("principal=User:erin+&resource=t"), "has a space"),
-        ("quotas", quota("user=User:erin"), "did you mean erin?"),
-        ("quotas/delete", quota("user=erin"), "is not set"),
-        ("users", "name=erin+&password=dummy".to_owned(), "has a space"),
-        ("schemas/new", schema.to_owned(), "Did you mean orders-value?"),
-        (
-            "records/send",
-            "topic=t&value=1&value_as=subject&value_subject=orders-value".to_owned(),
-            "has the rule",
-        ),
-        ("records/send", format!("topic=t&value=2&value_as=original&original=0-{last}"), "has the rule"),
-        ("records/send", "topic=t&key=abc&tombstone=on".to_owned(), "Enter the partition 2"),
-    ] {
-        let response = post(&broker, path, &fields);
-        assert!(response.starts_with("HTTP/1.1 40") && response.contains(reason), "{fields}: {response}");
-    }
-    for (path, fields) in [
-        ("rights", acl("principal=User:erin&resource=t")),
-        ("quotas", quota("user=erin")),
-        ("quotas/delete", quota("user=erin")),
-        ("schemas/new", format!("{schema}&new=on")),
-        ("records/send", "topic=t&key=abc&tombstone=on&partition=2".to_owned()),
-    ] {
-        let response = post(&broker, path, &fields);
-        assert!(response.starts_with("HTTP/1.1 303"), "{fields}: {response}");
-    }
+    assert_refused(&broker, "schemas/new", schema, "Did you mean orders-value?");
+    assert_accepted(&broker, "schemas/new", &format!("{schema}&new=on"));
 }

@@ -198,12 +198,6 @@ fn late_records_are_reported_with_a_filter_that_finds_them() {
         quiet(&broker, &format!("consume late --kcat-format %T, {options}"))
     };
 
-    said(&broker, &["topic", "create", "copy"]);
-    let (_, errors) = run(&broker, "replay late --into copy --yes --to @20", 0);
-    let options = errors.lines().find_map(|line| line.split_once("omit --to and use ")).expect("advice").1;
-    run(&broker, &format!("replay late --into copy --yes {options}"), 0);
-    assert_eq!(quiet(&broker, "consume copy").lines().count(), 4);
-
     let place = backup.path().display();
     run(&broker, &format!(r#"backup "{place}""#), 0);
     let restore = |topic| {
