@@ -44,38 +44,30 @@ fn filters_select_json_and_encoded_records_and_report_what_cannot_be_searched() 
 }
 
 #[test]
-fn users_of_another_partitioner_are_warned_until_they_choose_one() {
+fn the_option_the_client_file_or_kcats_options_select_the_partitioner() {
     let (broker, directory) = (Broker::start_default(), tempfile::tempdir().expect("a directory"));
     let file = directory.path().join("client.properties");
-    std::fs::write(&file, "partitioner=fnv1a_random\n").expect("written");
+    std::fs::write(&file, "partitioner=consistent_random\n").expect("written");
     run(&broker, "topic create t --partitions 8", "", 0);
     // The key's murmur2 hash is 0x1c94221b, and its CRC-32 is 0x352441c2.
-    for (line, partition, advice) in [
-        ("produce t -k :", "t-3", None),
-        ("-P -t t -K:", "t-3", Some("consistent_random")),
-        ("-P -t t -K: --partitioner consistent_random", "t-2", None),
-        (&format!("produce t -k : --command-config {}", file.display()), "t-3", Some("fnv1a_random")),
+    for (line, partition) in [
+        ("produce t -k :", "t-3"),
+        ("-P -t t -K:", "t-2"),
+        ("-P -t t -K: --partitioner murmur2_random", "t-3"),
+        (&format!("produce t -k : --command-config {}", file.display()), "t-2"),
     ] {
         let (output, errors) = run(&broker, &format!("{line} --verbose"), "abc:1\n", 0);
-        assert!(output.starts_with(partition), "{line}: {output}");
-        assert_eq!(
-            errors.split_whitespace().skip_while(|word| *word != "--partitioner").nth(1),
-            advice,
-            "{line}"
-        );
+        assert!(output.starts_with(partition) && !errors.contains("warning"), "{line}: {output} {errors}");
     }
 }
 
 #[test]
-fn json_input_may_be_indented_and_likely_mistakes_are_reported_once() {
+fn json_input_may_be_indented_and_ends_at_a_mistake() {
     let broker = Broker::start_default();
-    let input =
-        "{\n  \"value\": {\"a\": 1}\n}\n{\"value\":null}\n{\"key\":\"k\"}\n{\"timestamp\":1800000000}\n";
+    let input = "{\n  \"value\": {\"a\": 1}\n}\n{\"value\":null}\n{\"key\":\"k\"}\n{\"value\":\"later\"}\n";
     run(&broker, "topic create t", "", 0);
-    let (_, errors) = run(&broker, "produce t --json", input, 0);
-    assert_eq!(errors.matches("warning").count(), 2, "{errors}");
+    let (_, errors) = run(&broker, "produce t --json", input, 2);
     assert!(errors.contains("line 5: the record has no \"value\""), "{errors}");
-    assert!(errors.contains("line 6: the timestamp looks like seconds"), "{errors}");
-    assert_eq!(run(&broker, "consume t", "", 0).0, "{\"a\": 1}\n\n\n\n");
+    assert_eq!(run(&broker, "consume t", "", 0).0, "{\"a\": 1}\n\n");
     assert!(run(&broker, "produce t --json", "{\n  \"value\": \"cut\"\n", 2).1.contains("closing brace"));
 }
