@@ -101,10 +101,11 @@ impl<'a> Checks<'a> {
             // Partitions may have been added in the meantime.
             self.look_up_topic().await?;
         }
-        if self.partitions_count.is_some_and(|count| partition >= count) {
+        if let Some(count) = self.partitions_count.filter(|count| partition >= *count) {
             bail!(NotFound(format!(
-                "topic {} has no partition {partition}: add partitions with `ottla topic alter`, or use --partitioner to place records by their keys",
-                self.args.topic
+                "{}-{partition} does not exist, since the topic has {}: add partitions with `ottla topic alter`, or use --partitioner to place records by their keys",
+                self.args.topic,
+                counted(count, "partition")
             )));
         }
         Ok(())

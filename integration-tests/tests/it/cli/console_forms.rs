@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use ottla_integration_tests::broker::free_port;
 use ottla_integration_tests::cli::TIMEOUT;
-use ottla_integration_tests::{Broker, BrokerOptions, http};
+use ottla_integration_tests::{Broker, BrokerOptions, http, wait_until};
 use serde_json::json;
 
 use super::find::run;
@@ -23,7 +23,11 @@ fn request(broker: &Broker, line: &str, cookie: &str, body: &str) -> String {
 }
 
 fn post(broker: &Broker, path: &str, fields: &str) -> String {
-    let page = request(broker, "GET /console/topics/new", "", "");
+    // The console starts shortly after the broker's listeners.
+    let page = wait_until(TIMEOUT, "the console", || {
+        Some(request(broker, "GET /console/topics/new", "", ""))
+            .filter(|page| !page.starts_with("HTTP/1.1 404"))
+    });
     let between = |start: &str, end: char| {
         page.split_once(start).and_then(|(_, rest)| rest.split(end).next()).expect(&page)
     };
