@@ -71,7 +71,7 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
     let mut checks = Vec::new();
     if let Some(first) = reached.first() {
         let offline = offline_gaps(&first.probe.admin()).await;
-        checks.extend(offline.into_iter().map(|gap| Step::Advertised.at(&first.address).skipped(gap)));
+        checks.extend(offline.into_iter().map(|gap| Step::Advertised.at(&first.address).unanswered(gap)));
         if let Some(topic) = &args.topic {
             checks.push(rights::of_topic(&options, first, topic, args.group.is_some()).await);
         }
@@ -86,7 +86,7 @@ pub async fn run(args: DoctorArgs, settings: &Settings, out: &mut OutputWriter) 
         }
         checks.extend(registry::of_broker(first, limit).await);
         let answering = first.cluster.brokers.iter().filter(|broker| !report.has_failed_at(broker.id));
-        checks.extend(bucket::check(&options, &Vec::from_iter(answering), limit).await);
+        checks.extend(bucket::check(&options, first, &Vec::from_iter(answering), limit).await);
     } else {
         let asked = [args.topic.map(|_| Step::Topic), args.group.map(|_| Step::Group), Some(Step::Clock)];
         checks.extend(asked.into_iter().flatten().map(|step| step.unreached(&addresses[0])));

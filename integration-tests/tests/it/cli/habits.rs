@@ -112,12 +112,13 @@ fn commands_that_delete_or_rewind_never_guess() {
         ("group reset readers -t t --to @1769860800", 2, "use @1769860800000"),
         ("group reset readers -t t --to 1769860800000", 2, "use @1769860800000"),
         (
-            "group reset readers -t t --to 9 --dry-run",
+            "group reset readers -t t --to 2 --dry-run",
             0,
-            "t-0 has no offset 9, so the nearest offset, 3, is used",
+            "t-1 has no offset 2, so the nearest offset, 0, is used",
         ),
-        ("group reset readers --all-topics -p 7 --to end", 3, "no offsets for partitions 7"),
-        ("group reset reader -t t --to end --dry-run", 0, "would be created; did you mean \"readers\"?"),
+        ("group reset readers -t t --to 9", 2, "beyond the end of every selected partition"),
+        ("group reset readers --all-topics -p 7 --to end", 3, "no partitions 7"),
+        ("group reset reader -t t --to end --dry-run", 2, "did you mean readers?"),
         ("consume t --from 5m --to 10m", 2, "--from is after --to"),
         ("consume t --from 20260131", 2, "use 2026-01-31"),
         ("topic delete -r t u-* --dry-run", 0, "no topic matches u-* (did you mean 'u-.*'?)"),
@@ -208,9 +209,12 @@ fn health_is_incomplete_without_the_permission_to_describe_the_cluster() {
     for line in ["health", "cluster health"] {
         let health = run(&broker, &words(line));
         let (result, reason) = (text(&health.stdout), text(&health.stderr));
-        assert!(health.status.success() && result.contains("incomplete"), "{result}");
+        assert!(health.status.code() == Some(1) && result.contains("incomplete"), "{result}");
         assert!(reason.contains("Describe permission on the cluster"), "{reason}");
     }
+    let row: serde_json::Value =
+        serde_json::from_slice(&run(&broker, &words("health --output json")).stdout).expect("one object");
+    assert_eq!((&row["is_healthy"], row["incomplete"].as_array().map(Vec::len)), (&json!(false), Some(1)));
     let why = text(&run(&broker, &words("topic why t --output json")).stderr);
     assert!(why.contains("incomplete: some checks require the Describe permission"), "{why}");
 }
