@@ -130,7 +130,7 @@ fn cluster_state(page: &Page, state: Option<&ClusterState>) -> Markup {
 fn incomplete(omissions: &Omissions) -> Markup {
     let content = html! {
         strong { "Incomplete: " }
-        @match omissions.texts() {
+        @match &omissions.texts()[..] {
             [text] => { (with_code(text)) "." },
             all => ul { @for text in all { li { (with_code(text)) } } },
         }
