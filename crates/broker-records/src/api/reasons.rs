@@ -44,7 +44,9 @@ pub(super) fn patience_ms(api: ApiKey, code: ErrorCode, subject: &Subject<'_>) -
             return None;
         }
         // Every copy ends by waiting for this response. A run that was taken over reports that itself.
-        E::ProducerFenced if api == ApiKey::AppendBatches => return None,
+        E::ProducerFenced if matches!(api, ApiKey::AppendBatches | ApiKey::AlterCopies) => return None,
+        // It is how a client finds out that there is no authorizer.
+        E::SecurityDisabled if api == ApiKey::DescribeAcls => return None,
         // The partition has the requested leader already.
         E::ElectionNotNeeded => return None,
         // The login tells it, with the user and a reason that the client does not get.
