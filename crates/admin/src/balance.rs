@@ -4,15 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::CollectMap as _;
-use ottla_client_sdk::{Admin, Error, TopicPartition};
-use ottla_protocol::text::counted;
+use ottla_client_sdk::{Admin, Error, Topic, TopicPartition};
+use ottla_protocol::text::{counted, counted_as};
 use serde::Serialize;
 
-use crate::brokers;
 use crate::error::PlanError;
 use crate::moves::Move;
 use crate::moves::directories::Directories;
 use crate::planner::{self, Broker, Partition, Plan, Role, TooFewBrokers};
+use crate::{brokers, hidden_topics, omissions};
+
+/// The most topics that an omission names.
+const NAMED_MAX: usize = 10;
 
 /// Evens out the cluster, or, if brokers are `drained`, only empties those. It is out of date if partitions are being moved.
 ///
@@ -22,24 +25,55 @@ pub async fn propose(admin: &Admin, drained: &[i32]) -> Result<Proposal, PlanErr
     Survey::take(admin, drained).await?.propose()
 }
 
-/// How many partitions are still on `drained` brokers, since they could not move or were created meanwhile. Those that have `moved` may
-/// still be listed by a broker that lags.
+/// Reports the partitions that are still on `drained` brokers, since they could not move or were created meanwhile. Those that have
+/// `moved` may still be listed by a broker that lags.
 ///
 /// # Errors
 /// Errors that the cluster returns.
-pub fn left_to_drain<'a>(
+pub fn check_drained<'a>(
     admin: &'a Admin,
     drained: &'a [i32],
     moved: &'a BTreeSet<TopicPartition>,
-) -> BoxFuture<'a, Result<usize, Error>> {
+) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
         let mut left = 0;
         for topic in admin.list_topics().await? {
             let held = topic.partitions.iter().filter(|it| it.replicas.iter().any(|id| drained.contains(id)));
             left += held.filter(|it| !moved.contains(&TopicPartition::new(&topic.name, it.index))).count();
         }
-        Ok(left)
+        if left > 0 {
+            let left = counted_as(left, "partition still has", "partitions still have");
+            omissions::report(format!("{left} replicas to drain: run this again"));
+        }
+        Ok(())
     })
+}
+
+/// Reports the topics that the plan would have to cover, but that the user may not describe.
+async fn report_hidden(
+    admin: &Admin,
+    listed: &[Topic],
+    directories: &Directories,
+    drained: &[i32],
+) -> Result<(), Error> {
+    let mut names = Vec::from_iter(hidden_topics::unlisted(admin, listed).await?.unwrap_or_default());
+    let of_broker = |id: i32| directories.all.iter().filter(move |it| it.broker == id);
+    // An offline broker lists no replicas, and one with several directories omits those that were never written.
+    if !drained.is_empty() && drained.iter().all(|id| of_broker(*id).count() == 1) {
+        let replicas = drained.iter().flat_map(|id| of_broker(*id)).flat_map(|it| &it.replicas);
+        let held: BTreeSet<&str> = replicas.map(|(place, _)| place.topic.as_str()).collect();
+        names.retain(|name| held.contains(name.as_str()));
+    }
+    let hidden = hidden_topics::denied(admin, names).await?;
+    if !hidden.is_empty() {
+        omissions::report(format!(
+            "the plan does not move the replicas of {} ({}{}): grant this user the Describe permission on all topics",
+            counted(hidden.len(), "hidden topic"),
+            hidden[..hidden.len().min(NAMED_MAX)].join(", "),
+            if hidden.len() > NAMED_MAX { ", ..." } else { "" }
+        ));
+    }
+    Ok(())
 }
 
 /// The cluster as the planner sees it, and what is needed to explain its plan.
@@ -71,18 +105,24 @@ impl Survey {
             .map(|(it, usual)| (it.id, Broker { id: it.id, rack: it.rack, role: role(it.id, usual) }))
             .collect_map();
         let mut brokers = registered.clone();
-        let (mut partitions, mut places, mut leaderless) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut partitions, mut places) = (Vec::new(), Vec::new());
+        let (mut leaderless, mut pinned) = (Vec::new(), Vec::new());
         for (number, topic) in topics.iter().enumerate() {
             for partition in topic.partitions.iter().filter(|it| !it.replicas.is_empty()) {
                 let place = TopicPartition { topic: topic.name.clone(), partition: partition.index };
                 let mut is_movable = partition.leader.is_some();
-                if !is_movable {
+                let is_wanted =
+                    drained.is_empty() || partition.replicas.iter().any(|id| drained.contains(id));
+                if !is_movable && is_wanted {
                     leaderless.push(place.clone());
                 }
                 for &id in partition.replicas.iter().filter(|id| !registered.contains_key(id)) {
                     brokers.insert(id, Broker { id, rack: None, role: role(id, Role::Offline) });
                     // The controller refuses an assignment that names it.
                     is_movable &= drained.contains(&id);
+                }
+                if !is_movable && is_wanted && partition.leader.is_some() {
+                    pinned.push(place.clone());
                 }
                 let (replicas, bytes) = (partition.replicas.clone(), directories.bytes(&place));
                 let is_avoided = conditions.iter().any(|it| it.broker == replicas[0]);
@@ -111,13 +151,16 @@ impl Survey {
             };
             notes.push(format!("broker {id} is offline, so {effect}: start it, or use --drain {id}"));
         }
-        if let Some(place) = leaderless.first() {
-            let count = leaderless.len();
-            notes.push(format!(
-                "{count} cannot move, since there is no leader to copy from, for example {place}",
-                count = counted(count, "partition")
-            ));
+        for (stuck, why) in [
+            (leaderless, "there is no leader to copy from"),
+            (pinned, "a replica is on an unregistered broker"),
+        ] {
+            if let Some(place) = stuck.first() {
+                let count = counted(stuck.len(), "partition");
+                omissions::report(format!("{count} cannot move, since {why}, for example {place}"));
+            }
         }
+        report_hidden(admin, &topics, &directories, drained).await?;
         if registered.values().any(|it| it.rack.is_some()) && registered.values().any(|it| it.rack.is_none())
         {
             notes.push("some brokers have no broker.rack: together they count as one rack".to_owned());

@@ -21,6 +21,7 @@ pub mod filter;
 pub mod growth;
 pub mod halted;
 pub mod health;
+pub mod hidden_topics;
 pub mod history;
 pub mod key_placement;
 pub mod lag;

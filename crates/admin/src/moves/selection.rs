@@ -9,7 +9,9 @@ use super::directories::Directories;
 use super::plan_file::{aim_at_directory, check_uncordoned};
 use super::{Event, Move, Observer, in_progress};
 use crate::error::PlanError;
+use crate::lookups::{PATIENCE, checked};
 use crate::placement::place_replicas;
+use crate::{hidden_topics, omissions};
 
 /// Moves in progress, between brokers and between log directories.
 pub struct Ongoing<'a> {
@@ -25,7 +27,8 @@ impl<'a> Ongoing<'a> {
     /// # Errors
     /// Errors that the cluster returns.
     pub async fn of(admin: &Admin, topics: &'a [String]) -> Result<Ongoing<'a>, Error> {
-        let directories = Directories::ask_briefly(admin).await.unwrap_or_default();
+        let asked = checked("moves between log directories", PATIENCE, Directories::ask(admin)).await;
+        let directories = asked.inspect_err(|why| omissions::report(why.as_str())).unwrap_or_default();
         let mut all = reassignments(admin, topics).await?;
         let between_brokers = all.keys().cloned().collect();
         let mut known = None;
@@ -39,6 +42,11 @@ impl<'a> Ongoing<'a> {
                 };
                 let topic = known.binary_search_by(|topic| topic.name.cmp(&place.topic)).ok();
                 let Some(partition) = topic.and_then(|at| known[at].partition(place.partition)) else {
+                    for name in hidden_topics::denied(admin, vec![place.topic.to_string()]).await? {
+                        omissions::report(format!(
+                            "topic {name} is being moved between log directories, but this user lacks the Describe permission on it"
+                        ));
+                    }
                     continue;
                 };
                 let staying = || Move::new(place, partition.replicas.clone(), partition.replicas.clone());

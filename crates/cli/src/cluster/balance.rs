@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use ottla_admin::balance::{Proposal, left_to_drain, propose};
+use ottla_admin::balance::{Proposal, check_drained, propose};
 use ottla_admin::moves::plan_file::PlanFile;
 use ottla_admin::moves::{Move, PARALLEL, Throttle, in_progress, parse_throttle};
 use ottla_admin::units::bytes_text;
@@ -14,7 +14,6 @@ use ottla_protocol::text::{counted, counted_as};
 use serde_json::json;
 
 use crate::arguments::Partitions;
-use crate::failure::UNHEALTHY;
 use crate::output::{Column, OfKind, OutputWriter, remark};
 use crate::session::Session;
 use crate::{moves, topic};
@@ -112,16 +111,8 @@ async fn execute(
     let options = moves::options(args.throttle.unwrap_or(THROTTLE), args.parallel);
     let moved: BTreeSet<TopicPartition> = proposal.moves.iter().map(Move::place).collect();
     let code = moves::carry_out(admin, [proposal.elections, proposal.moves].concat(), options).await?;
-    if code != ExitCode::SUCCESS || drained.is_empty() {
-        return Ok(code);
-    }
-    let left = left_to_drain(admin, drained, &moved).await?;
-    if left > 0 {
-        remark(&format!(
-            "ottla: {left} replicas to drain: run this again",
-            left = counted_as(left, "partition still has", "partitions still have")
-        ));
-        return Ok(ExitCode::from(UNHEALTHY));
+    if code == ExitCode::SUCCESS && !drained.is_empty() {
+        check_drained(admin, drained, &moved).await?;
     }
     Ok(code)
 }

@@ -11,10 +11,10 @@ use ottla_admin::moves::plan_file::PlanFile;
 use ottla_admin::moves::selection::{Ongoing, to_brokers, to_directory};
 use ottla_admin::moves::throttles::Throttles;
 use ottla_admin::moves::{Options, PARALLEL, Throttle, obstacles, parse_throttle};
+use ottla_admin::omissions;
 
 use super::replicas::brokers;
 use crate::arguments::{self, Partitions};
-use crate::failure::tell;
 use crate::moves;
 use crate::output::remark;
 use crate::session::Session;
@@ -156,12 +156,10 @@ async fn cancel(args: &MoveArgs, session: &mut Session) -> Result<()> {
         session.confirm("cancel all moves in the cluster?", args.yes)?;
     }
     let undone = ongoing.cancel(&admin, &observer).await?;
-    // The exit code says whether the moves are cancelled.
     if let Err(error) = Throttles::new(&admin, Throttle(None), &observer).release().await {
-        tell(
-            &anyhow::Error::new(error)
-                .context("throttles may be left, which `ottla topic move --wait` removes"),
-        );
+        omissions::report(format!(
+            "the moves are cancelled, but throttles may be left, which `ottla topic move --wait` removes: {error}"
+        ));
     }
     Ok(moves::show(&undone, &mut session.out)?)
 }
