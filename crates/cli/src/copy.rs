@@ -22,7 +22,7 @@ use ottla_admin::units;
 use ottla_client_sdk::Client;
 use ottla_copy::{Error, Options, Pattern, Selection};
 
-use crate::failure::{NOT_FOUND, REFUSED, UNHEALTHY, UNREACHABLE};
+use crate::failure::{MISUSED, NOT_FOUND, REFUSED, UNHEALTHY, UNREACHABLE};
 use crate::output::remark;
 use crate::patterns::Patterns;
 use crate::session;
@@ -80,9 +80,11 @@ impl CopyArgs {
             topic_patterns,
             topics: (!wants_all || !self.exclude_topic.is_empty()).then_some(topics),
             groups: (self.no_groups || !self.group.is_empty()).then_some(groups),
+            skips_groups: self.no_groups,
             skips_acls: self.no_acls,
             syncs_acls: false,
             allows_wider_access: false,
+            allows_expired: false,
             skips_quotas: self.no_quotas,
             skips_damage: false,
         };
@@ -139,6 +141,7 @@ fn failed(error: Error) -> Result<ExitCode> {
         Error::Refused(_) | Error::Corrupt(_) | Error::TakenOver(_) | Error::Archived(_) => {
             (REFUSED, error.to_string())
         }
+        Error::Harmful(_) => (MISUSED, error.to_string()),
         Error::Differs(_) => (UNHEALTHY, error.to_string()),
         Error::Unreachable(_) => (UNREACHABLE, error.to_string()),
         Error::Damaged(files) | Error::DamagedTiers(files) => {

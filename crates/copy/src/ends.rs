@@ -131,6 +131,9 @@ pub(crate) trait Sink {
     /// Remembers the cuts before a tail is written: a tail has gaps, after which a copy cannot go on to a later cut.
     async fn keep_cuts(&self, cuts: &ByPartition<Cut>) -> Result<(), Error>;
 
+    /// Remembers what the copy lacks. It is called just before `finish`.
+    fn keep_omissions(&self, _: Vec<Note>) {}
+
     /// Opens these topics, or makes the backup complete. Fails if a partition ends elsewhere than its cut, or has an open transaction.
     async fn finish(&self, cuts: &ByPartition<Cut>) -> Result<(), Error>;
 }

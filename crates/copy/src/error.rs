@@ -30,6 +30,9 @@ pub enum Error {
     /// What was asked for cannot be done, or not with the present state of both sides.
     #[error("{0}")]
     Refused(String),
+    /// The copy would do harm. The text names the option that accepts it.
+    #[error("{0}")]
+    Harmful(String),
     /// A topic was deleted on the source while it was copied. Another one may have its name.
     #[error("topic {0} was deleted on the source while it was copied")]
     Replaced(String),

@@ -26,6 +26,8 @@
 //! `kind`. Every run prints it. A mirror also stores it as a problem, which `ottla health`, the alert and a
 //! promotion show until the cause is removed or an operator accepts it (`decisions`). A new copy is refused
 //! if a difference would let clients read it that the source denies (`cluster::review::exposure`).
+//!
+//! A note with a [`Lack`] is an omission: the command fails, and a backup stores it for those who list, verify or restore it.
 
 mod backup;
 mod cluster;
@@ -65,7 +67,7 @@ use crate::cluster::{ClusterSink, ClusterSource};
 use crate::ends::{Sink, Source};
 pub use crate::error::Error;
 pub use crate::options::{Following, Mode, Options, Pattern, Restore, Selection};
-pub use crate::report::{Missing, Note, Observer, Progress, Stage, Summary, TopicSummary};
+pub use crate::report::{Lack, Missing, Note, Observer, Progress, Stage, Summary, TopicSummary};
 use crate::tiered::TieredSource;
 pub use crate::tiered::tiered_topics;
 
@@ -111,9 +113,13 @@ pub fn migrate<'a>(
             if !options.is_dry_run {
                 sink.notice_loss(source).await?;
             }
-            let source = ClusterSource::new(source, selection);
+            let (client, source) = (source, ClusterSource::new(source, selection));
             if mode != Mode::Follow {
-                sink.expect_offsets(&source, selection).await?;
+                let topics = source.catalog().await?.topics;
+                if !selection.allows_expired && !following.takes_over {
+                    cluster::expiry::check_migration(client, target, &topics).await?;
+                }
+                sink.expect_offsets(&source, &topics, selection).await?;
             }
             sink.with_heartbeats(Box::pin(engine::run(&source, &sink, mode, options, observer))).await?
         };
@@ -176,22 +182,28 @@ async fn restore_from(
     options: &Options,
     observer: &dyn Observer,
 ) -> Result<Summary, Error> {
+    let catalog = source.catalog().await?;
     // Of the stored settings, one that is refused is only a note.
     if !restore.settings.is_empty()
-        && let Some(topic) = source.catalog().await?.topics.first()
+        && let Some(topic) = catalog.topics.first()
     {
         cluster::require_settings(target, topic, &restore.settings).await?;
     }
+    if !options.selection.allows_expired {
+        cluster::expiry::check_restore(target, &catalog).await?;
+    }
     let (mut sink, mut notes) = (ClusterSink::for_restore(target, restore, &options.selection), Vec::new());
-    sink.expect_offsets(source, &options.selection).await?;
+    sink.expect_offsets(source, &catalog.topics, &options.selection).await?;
     if let Some(schemas) = schemas {
         // Their ids are taken before the long part begins, but not by a restore that is refused.
         if matches!(schemas.handling, Handling::Merged(_)) {
-            sink.inspect(&source.catalog().await?).await?;
+            sink.inspect(&catalog).await?;
         }
         notes = schemas.restore(target, options.is_dry_run).await?;
+        // The user has excluded the schemas.
+        notes.iter_mut().filter(|_| restore.skips_schemas).for_each(|note| note.lack = None);
     }
-    notes.extend(tiered::note_on_uploads(target, &source.catalog().await?.topics).await);
+    notes.extend(tiered::note_on_uploads(target, &catalog.topics).await);
     notes.iter().for_each(|note| observer.note(note));
     let mut summary =
         sink.with_heartbeats(Box::pin(engine::run(source, &sink, Mode::Once, options, observer))).await?;

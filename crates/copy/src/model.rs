@@ -29,6 +29,8 @@ pub(crate) struct Catalog {
     pub has_damage: bool,
     /// Partitions, by topic and index, that only seem empty since they are offline.
     pub offline: Vec<(String, i32)>,
+    /// Only for a restore: the time of each topic's oldest batch.
+    pub oldest_ms: BTreeMap<String, i64>,
     /// Selected topics that the user may not describe.
     pub hidden: Vec<String>,
     /// The selected groups that had committed offsets when those were last read.
@@ -106,11 +108,15 @@ impl Topic {
         policy.is_some_and(|policy| policy.value.split(',').any(|word| word.trim() == "compact"))
     }
 
+    /// `None` if records are not deleted by their age.
+    pub(crate) fn retention_ms(&self) -> Option<i64> {
+        let deletes = self.settings.get("cleanup.policy").is_none_or(|it| it.value.contains("delete"));
+        self.settings.get("retention.ms")?.value.trim().parse().ok().filter(|ms| deletes && *ms >= 0)
+    }
+
     /// Whether `retention.ms` allows the deletion of a record with this timestamp.
     pub(crate) fn has_expired(&self, timestamp_ms: i64) -> bool {
-        let deletes = self.settings.get("cleanup.policy").is_none_or(|it| it.value.contains("delete"));
-        let retention_ms = self.settings.get("retention.ms").and_then(|it| it.value.parse::<i64>().ok());
-        deletes && retention_ms.is_some_and(|ms| ms >= 0 && timestamp_ms < now_ms() - ms)
+        self.retention_ms().is_some_and(|ms| timestamp_ms < now_ms() - ms)
     }
 
     pub(crate) fn is_tiered(&self) -> bool {

@@ -3,6 +3,9 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+/// No cluster has a topic or a group of this name. A pattern that matches it is taken to match any name.
+pub(crate) const ABSENT_NAME: &str = "0-absent-name-of-an-ottla-copy";
+
 /// Tells whether a name is wanted.
 pub type Pattern = Box<dyn Fn(&str) -> bool>;
 
@@ -15,11 +18,15 @@ pub struct Selection {
     pub topic_patterns: Vec<(String, Pattern)>,
     /// `None` for all.
     pub groups: Option<Pattern>,
+    /// Set if `groups` matches no name at all.
+    pub skips_groups: bool,
     pub skips_acls: bool,
     /// Whether the source's revocations also apply to clients that have moved to finished topics of the target.
     pub syncs_acls: bool,
     /// Whether a new copy is made even if clients that the source denies could read it.
     pub allows_wider_access: bool,
+    /// Whether records are copied even if retention deletes them as soon as their topic is opened.
+    pub allows_expired: bool,
     pub skips_quotas: bool,
     /// Whether a backup or a restore leaves out what cannot be read, instead of failing.
     pub skips_damage: bool,
@@ -48,15 +55,24 @@ pub struct Options {
     pub is_quick: bool,
 }
 
-/// How a migration ends.
+/// How a copy ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Copies up to a cut, and opens the topics, whether or not the source is still written.
+    /// Copies up to a cut, whether or not the source is still written. This is for backups and restores.
     Once,
+    /// Like `Finish`, but also refuses topics that have changed on either side since an earlier run opened them.
+    Whole,
     /// Keeps up until other runs have opened the topics.
     Follow,
     /// Like `Once`, but refuses to open topics that are still written on the source.
     Finish,
+}
+
+impl Mode {
+    /// Records that the source gets after a topic is opened can never be added.
+    pub(crate) fn needs_idle_source(self) -> bool {
+        matches!(self, Mode::Whole | Mode::Finish)
+    }
 }
 
 /// What only a mirror can be told.
@@ -75,7 +91,7 @@ pub struct Restore {
     pub backup: Option<u64>,
     /// Takes the tiered topics as the bucket had them before the `ottla tier claim` with this number.
     pub before_claim: Option<i64>,
-    /// Each partition ends before its first batch with a later timestamp, in ms since 1970.
+    /// Leaves out the records with a later timestamp, in ms since 1970, unless a transaction needs them to be whole.
     pub until_ms: Option<i64>,
     /// Names in the backup, each with the name that the topic gets.
     pub renames: Vec<(String, String)>,

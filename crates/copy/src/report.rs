@@ -21,6 +21,27 @@ pub struct Note {
     /// cause does, since an operator's acceptance refers to them.
     #[serde(skip)]
     pub kind: Option<ProblemKind>,
+    /// Set if the copy lacks something that was selected. A command that ends with such a note does not succeed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lack: Option<Lack>,
+}
+
+/// What a copy lacks. Backups store it, so that a restore can tell whether its own selection is affected.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Lack {
+    /// Records or settings of this topic, or all of it.
+    Topic(String),
+    /// Topics whose names are unknown.
+    Topics,
+    /// Committed offsets of this group.
+    Group(String),
+    /// Groups whose names are unknown.
+    Groups,
+    Acls,
+    Quotas,
+    /// Anything else, which affects every selection.
+    Other,
 }
 
 impl Note {
@@ -34,17 +55,21 @@ impl Note {
         Self { kind: Some(ProblemKind::Access), ..self }
     }
 
-    pub(crate) fn new(
-        subject: impl Into<String>,
-        problem: impl Into<String>,
-        advice: impl Into<String>,
-    ) -> Self {
+    /// Marks an omission.
+    #[must_use]
+    pub fn lacking(self, lack: Lack) -> Self {
+        Self { lack: Some(lack), ..self }
+    }
+
+    /// A note that only informs.
+    pub fn new(subject: impl Into<String>, problem: impl Into<String>, advice: impl Into<String>) -> Self {
         Self {
             subject: subject.into(),
             problem: problem.into(),
             advice: advice.into(),
             rejected_setting: None,
             kind: None,
+            lack: None,
         }
     }
 }

@@ -10,14 +10,14 @@ use ottla_protocol::records::{BatchHeader, Batches};
 use ottla_protocol::text::counted;
 use ottla_tier::Aborted;
 
-use crate::backup::{setting_ms, time};
+use crate::backup::time;
 use crate::cut::Planner;
 use crate::decisions::RESTORED_FROM;
 use crate::error::Error;
-use crate::late_records::{self, LateRecords};
-use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic, now_ms};
+use crate::late_records::{self, LateRecords, Sieve};
+use crate::model::{ByPartition, Catalog, Cut, Partition, Setting, Topic};
 use crate::options::{Restore, Selection};
-use crate::report::{Missing, Note, Observer, Progress, Stage};
+use crate::report::{Lack, Missing, Note, Observer, Progress, Stage};
 use crate::salvage::Salvage;
 
 /// Of the partitions that a note names.
@@ -112,7 +112,7 @@ impl<'a> Survey<'a> {
             let late = partition.of_mut(&mut self.late);
             for batch in Batches::new(batches).flatten() {
                 if batch.header().next_offset().0 > cut.start && cut.has(batch.header()) {
-                    late.feed(&batch, until_ms);
+                    late.feed(&batch, cut.start, until_ms);
                 }
             }
         }
@@ -128,9 +128,11 @@ impl<'a> Survey<'a> {
         if let Some(first) = kept().find(has_records).filter(|first| cut.has(first)) {
             self.firsts.entry(name.clone()).or_default().entry(partition.index).or_insert(first);
         }
-        let times = kept().map(|header| header.max_timestamp);
+        let until_ms = self.restore.until_ms.unwrap_or(i64::MAX);
+        let restored =
+            kept().filter(|it| has_records(it) && it.base_timestamp.min(it.max_timestamp) <= until_ms);
         if let Some(ms) =
-            times.filter(|ms| (0..=self.restore.until_ms.unwrap_or(i64::MAX)).contains(ms)).min()
+            restored.map(|header| header.max_timestamp.min(until_ms)).filter(|ms| *ms >= 0).min()
         {
             self.oldest.entry(name.clone()).and_modify(|oldest| *oldest = ms.min(*oldest)).or_insert(ms);
         }
@@ -169,8 +171,14 @@ impl<'a> Survey<'a> {
         owner: &str,
         catalog: &mut Catalog,
     ) -> Result<(ByPartition<Cut>, ByPartition<Salvage>), Error> {
-        let Self { restore, kind, cuts, planner, salvages, late, oldest, firsts, .. } = self;
-        let cuts = planner.map_or(Ok(cuts), Planner::finish)?;
+        let Self { restore, kind, cuts, planner, mut salvages, late, oldest, firsts, .. } = self;
+        let mut cuts = planner.map_or(Ok(cuts), Planner::finish)?;
+        if let Some(until_ms) = restore.until_ms {
+            let partitions = cuts.values_mut().flatten().zip(late.values().flatten());
+            for ((cut, late), salvage) in partitions.zip(salvages.values_mut().flatten()) {
+                salvage.sieve = late.extend(cut, until_ms);
+            }
+        }
         // A restore of another backup, or up to another time, must not be taken for this one, nor go on from it.
         let until = restore.until_ms.map(|ms| format!(" until {}", time(ms))).unwrap_or_default();
         for old in topics {
@@ -185,17 +193,18 @@ impl<'a> Survey<'a> {
             for (key, value) in &restore.settings {
                 topic.settings.insert(key.clone(), Setting { value: value.clone(), is_own: true });
             }
-            catalog
-                .notes
-                .extend(oldest.get(&old.name).and_then(|oldest_ms| retention_note(&topic, *oldest_ms)));
+            catalog.oldest_ms.extend(oldest.get(&old.name).map(|ms| (topic.name.clone(), *ms)));
             if let Some((firsts, until_ms)) = firsts.get(&old.name).zip(restore.until_ms) {
-                catalog.notes.extend(emptied_note(&topic, firsts, &cuts[&old.name], kind));
-                catalog.notes.extend(late_records::note(
-                    &topic.name,
-                    &late[&old.name],
-                    &cuts[&old.name],
-                    until_ms,
-                ));
+                let (late, cuts) = (&late[&old.name], &cuts[&old.name]);
+                let sieves = salvages[&old.name].iter().map(|it| it.sieve.as_ref());
+                let planned =
+                    Vec::from_iter(sieves.zip(cuts).map(|(sieve, cut)| sieve.map_or(cut, Sieve::planned)));
+                catalog.notes.extend(emptied_note(&topic, firsts, cuts, kind));
+                catalog.notes.extend(late_records::note(&topic.name, late, &planned, until_ms));
+                // Whoever chooses a backup accepts what it has.
+                if restore.backup.is_none() {
+                    catalog.notes.extend(late_records::note_of_compaction(&topic, late));
+                }
             }
             catalog.topics.push(topic);
         }
@@ -254,7 +263,7 @@ fn missing(topic: &str, partition: i32, salvage: &Salvage, cut: &Cut) -> Vec<Mis
     all.filter(|it| !it.offsets.is_empty()).collect()
 }
 
-/// Names the partitions that have records, and none up to their cuts.
+/// Names the partitions that have records, and none up to their cuts. That is an omission if earlier records had been deleted.
 fn emptied_note(
     topic: &Topic,
     firsts: &BTreeMap<i32, BatchHeader>,
@@ -275,7 +284,8 @@ fn emptied_note(
         SourceKind::Bucket => ("bucket", ""),
     };
     let (named, more) = (named.join(", "), if count > NAMED_MAX { ", ..." } else { "" });
-    Some(Note::new(
+    let is_trimmed = emptied().any(|(index, _)| cuts[*index as usize].start > 0);
+    let note = Note::new(
         format!("topic {}", topic.name),
         format!(
             "--until leaves {count} of its {} empty ({named}{more}): their records in the {kind} begin at {}",
@@ -283,20 +293,6 @@ fn emptied_note(
             time(earliest_ms)
         ),
         format!("if that is not intended, delete the topic, and restore it up to a later time{otherwise}"),
-    ))
-}
-
-fn retention_note(topic: &Topic, oldest_ms: i64) -> Option<Note> {
-    let deletes = topic.settings.get("cleanup.policy").is_none_or(|policy| policy.value.contains("delete"));
-    let retention_ms = setting_ms(topic, "retention.ms")?;
-    (deletes && now_ms() - oldest_ms > retention_ms).then(|| {
-        Note::new(
-            format!("topic {}", topic.name),
-            format!(
-                "its records begin at {}, and those older than retention.ms={retention_ms} are deleted once it is open",
-                time(oldest_ms)
-            ),
-            "to keep them, restore with --config retention.ms=-1",
-        )
-    })
+    );
+    Some(Note { lack: is_trimmed.then(|| Lack::Topic(topic.name.clone())), ..note })
 }

@@ -13,6 +13,7 @@ use ottla_protocol::records::{BatchHeader, Batches, Builder, Compression};
 use ottla_tier::{Aborted, Crossing};
 
 use crate::error::Error;
+use crate::late_records::Sieve;
 use crate::model::{Cut, Run};
 
 const NO_SEQUENCE: i32 = -1;
@@ -27,6 +28,8 @@ pub(crate) struct Salvage {
     pub hidden: Vec<(ProducerId, Range<i64>)>,
     pub markers: BTreeMap<i64, Bytes>,
     pub dropped: Vec<(ProducerId, Range<i64>)>,
+    /// For a restore up to a time that has to drop single records.
+    pub sieve: Option<Sieve>,
 }
 
 #[derive(Debug)]
@@ -96,7 +99,7 @@ impl Salvage {
         if let Some((lost, _)) = lost.filter(|(lost, _)| lost.start <= from) {
             let next = lost.end.min(until);
             let batches = self.markers.range(from..next).flat_map(|(_, marker)| marker.iter().copied());
-            return Ok(Run { batches: batches.collect(), next, log_start });
+            return self.sift(Run { batches: batches.collect(), next, log_start });
         }
         let mut run = intact(lost.map_or(until, |(lost, _)| lost.start.min(until))).await?;
         if !self.dropped.is_empty() {
@@ -107,7 +110,12 @@ impl Salvage {
                 !self.dropped.iter().any(has_it)
             });
         }
-        Ok(run)
+        self.sift(run)
+    }
+
+    fn sift(&self, run: Run) -> Result<Run, Error> {
+        let Some(sieve) = &self.sieve else { return Ok(run) };
+        Ok(Run { batches: sieve.apply(&run.batches)?, ..run })
     }
 }
 

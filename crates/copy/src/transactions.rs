@@ -16,8 +16,7 @@ pub(crate) fn notes(mode: Mode) -> Vec<Note> {
             "committed offsets",
             "if transactions were written while the source was read, a restored committed offset may be behind a transaction's \
              output, and the application then processes those records again",
-            "for exactly-once processing, stop such applications before the backup or the migration, or move their groups with \
-             `ottla group reset`",
+            "for exactly-once processing, stop such applications before the backup, or move their groups with `ottla group reset`",
         )
     }));
     notes

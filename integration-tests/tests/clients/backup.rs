@@ -271,7 +271,8 @@ fn settings_of_a_restore_are_applied_or_refused_before_anything_is_changed() {
             let rows = user.rows(&format!("config describe topic {name}"));
             rows.iter().any(|row| row.to_string().contains("987654321")).then_some(())
         });
-        user.hears(0, &format!("{restore} -c retention.ms=-1"), "--config is not applied");
+        user.run(0, &format!("{restore} -c retention.ms=987654321"), "");
+        user.hears(1, &format!("{restore} -c retention.ms=-1"), "--config is not applied");
     }
 }
 

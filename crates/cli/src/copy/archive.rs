@@ -107,13 +107,9 @@ pub fn note_of_earlier_runs(directory: &Path) -> Option<Note> {
     names.sort();
     let more = names.split_off(names.len().min(NAMED_MAX)).len();
     names.extend((more > 0).then(|| format!("and {more} more")));
-    (!names.is_empty()).then(|| Note {
-        subject: "saved records".to_owned(),
-        problem: format!("earlier runs have saved records in {}", names.join(", ")),
-        advice: "check whether they have to be written back with `ottla produce --json`".to_owned(),
-        rejected_setting: None,
-        kind: None,
-    })
+    let problem = format!("earlier runs have saved records in {}", names.join(", "));
+    let advice = "check whether they have to be written back with `ottla produce --json`";
+    (!names.is_empty()).then(|| Note::new("saved records", problem, advice))
 }
 
 /// Only the owner may read it, since the topic's ACLs do not apply here.

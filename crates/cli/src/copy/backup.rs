@@ -87,7 +87,7 @@ impl<'a> Row<'a> {
             groups: listed.groups.len(),
             bytes: listed.bytes,
             problem: match &listed.condition {
-                Condition::Unreadable(why) => Some(why),
+                Condition::Partial(why) | Condition::Unreadable(why) => Some(why),
                 Condition::Complete | Condition::Unfinished => None,
             },
         }
@@ -115,7 +115,8 @@ pub async fn run(args: BackupArgs, settings: &Settings, out: &mut OutputWriter) 
     reporter.clear();
     match done {
         Some(Ok(summary)) => {
-            let state = if summary.has_damage { "finished" } else { "complete" };
+            let is_partial = summary.has_damage || reporter.has_omissions();
+            let state = if is_partial { "partial" } else { "complete" };
             reporter.summarize(&summary, options.is_dry_run, &format!("the backup in {place} is {state}"))
         }
         Some(Err(error)) => {
@@ -140,7 +141,7 @@ async fn list(place: &Place, out: &mut OutputWriter) -> Result<ExitCode> {
         Column::new("backup", "BACKUP"),
         Column::new("condition", "CONDITION").highlight(|value| match value.as_str() {
             Some("complete") => Highlight::Good,
-            Some("unfinished") => Highlight::Doubtful,
+            Some("partial" | "unfinished") => Highlight::Doubtful,
             _ => Highlight::Bad,
         }),
         Column::new("time_ms", "TIME").time(),
@@ -163,7 +164,9 @@ async fn verify(place: &Place, backup: Option<u64>, out: &mut OutputWriter) -> R
     match done {
         Some(Ok(listed)) => {
             let (number, topics, bytes) = (listed.number, listed.topics.len(), bytes_text(listed.bytes));
-            out.done(&Row::of(&listed), &format!("backup {number} is intact: topics {topics}, {bytes}"))?;
+            let state =
+                if listed.condition == Condition::Complete { "intact" } else { "intact, but partial" };
+            out.done(&Row::of(&listed), &format!("backup {number} is {state}: topics {topics}, {bytes}"))?;
             out.flush()?;
             Ok(ExitCode::SUCCESS)
         }

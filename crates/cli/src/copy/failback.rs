@@ -103,13 +103,11 @@ fn show(failback: &Failback, is_planned: bool, out: &mut OutputWriter) -> Result
     out.rows(&columns[..if is_planned { 4 } else { 6 }], &rows, "no topic needs a failback")?;
     out.flush()?;
     let mut notes = failback.notes.clone();
-    notes.extend(failback.backup.as_ref().map(|location| Note {
-        subject: "replaced topics".to_owned(),
-        problem: format!("they are incomplete until the copy has caught up; their former records are in a backup at {location}"),
-        advice: "keep it until then; if the new primary is lost first, use `ottla restore` with that directory".to_owned(),
-        rejected_setting: None,
-        kind: None,
-    }));
+    notes.extend(failback.backup.as_ref().map(|location| Note::new(
+        "replaced topics",
+        format!("they are incomplete until the copy has caught up; their former records are in a backup at {location}"),
+        "keep it until then; if the new primary is lost first, use `ottla restore` with that directory",
+    )));
     drop(Reporter::with_notes(out, &notes));
     Ok(())
 }

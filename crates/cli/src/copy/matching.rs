@@ -82,13 +82,7 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
                 Some(name) => format!("it does not match {kind} {name}"),
                 None => continue,
             };
-            notes.push(Note {
-                subject: format!("{option} {text}"),
-                problem,
-                advice,
-                rejected_setting: None,
-                kind: None,
-            });
+            notes.push(Note::new(format!("{option} {text}"), problem, advice));
         }
     }
     let selection = args.options(None, false)?.selection.topics;
@@ -96,13 +90,7 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
         && selection.is_some_and(|is_selected| !names.topics.iter().any(|name| is_selected(name)))
     {
         let (problem, advice) = ("no topic is left to copy", "it overrides --topic; exclude fewer topics");
-        notes.push(Note {
-            subject: "--exclude-topic".to_owned(),
-            problem: problem.to_owned(),
-            advice: advice.to_owned(),
-            rejected_setting: None,
-            kind: None,
-        });
+        notes.push(Note::new("--exclude-topic", problem, advice));
     }
     Ok(notes)
 }

@@ -26,7 +26,7 @@ use crate::settings::{Environment, Settings};
 #[command(group = clap::ArgGroup::new("ending"))]
 #[command(after_help = "Examples:
   ottla migrate --from kafka:9092 -b ottla:9092 --dry-run    show what would be copied
-  ottla migrate --from kafka:9092 -b ottla:9092              copy once, and open the topics
+  ottla migrate --from kafka:9092 -b ottla:9092              copy an idle cluster, and open the topics
   ottla migrate --from kafka:9092 -b ottla:9092 --follow     keep copying while clients are switched
   ottla migrate --from kafka:9092 -b ottla:9092 --finish     compare both sides, and open the topics
   ottla migrate --from kafka:9092 -b ottla:9092 --resync t   replace the diverged copy of topic t
@@ -83,6 +83,9 @@ pub struct MigrateArgs {
     /// Makes the copy even if clients that the source denies could read it
     #[arg(long)]
     allow_wider_access: bool,
+    /// Opens the topics even if retention would then delete all records of a partition
+    #[arg(long, conflicts_with_all = ["follow", "promote", "accept"])]
+    allow_expired: bool,
     /// With --follow: deletes the copies of topics that the source deleted this long ago, for example 7d
     #[arg(long, value_name = "TIME", value_parser = prune_time, conflicts_with = "promote")]
     prune: Option<Duration>,
@@ -131,10 +134,11 @@ pub async fn run(
     let mut options = args.copy.options(args.wait.wait, args.quick)?;
     options.selection.syncs_acls = args.sync_acls;
     options.selection.allows_wider_access = args.allow_wider_access;
+    options.selection.allows_expired = args.allow_expired;
     let (mode, outcome) = match (args.follow, args.finish) {
         (true, _) => (Mode::Follow, "another run has taken over"),
         (false, true) => (Mode::Finish, "the topics are open to clients"),
-        (false, false) => (Mode::Once, "the topics are open to clients"),
+        (false, false) => (Mode::Whole, "the topics are open to clients"),
     };
     let MigrateArgs { from, from_profile, from_command_config, .. } = args;
     let source = Settings::of_source(from, from_profile, from_command_config, global.timeout, environment);
@@ -196,7 +200,8 @@ pub async fn run(
         }
     }
     let following = Following { prune_after: args.prune, takes_over: args.failback.is_some() };
-    let reporter = Reporter::with_notes(out, &notes);
+    let mut reporter = Reporter::with_notes(out, &notes);
+    reporter.is_mirror = mode == Mode::Follow && !options.is_dry_run;
     let done =
         until_stopped(ottla_copy::migrate(&source, &target, mode, following, &options, &reporter)).await;
     reporter.clear();

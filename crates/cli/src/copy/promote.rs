@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_admin::copies::{self, problems_json};
 use ottla_admin::lookups::checked;
+use ottla_admin::omissions;
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::Client;
 use ottla_copy::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction};
@@ -17,7 +18,6 @@ use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
 use super::{CopyArgs, failed, until_stopped};
 use crate::clock::ControllerClock;
-use crate::failure::UNHEALTHY;
 use crate::output::{Column, OutputWriter, remark};
 use crate::session::{demand_consent, interrupted};
 
@@ -61,7 +61,12 @@ pub async fn run(
         )?;
     }
     match until_stopped(ottla_copy::promote(standby, &selection, false)).await {
-        Some(Ok(promotion)) => show(&promotion, false, out).map(|()| exit_code(&promotion)),
+        Some(Ok(promotion)) => {
+            for (topic, reason) in &promotion.left {
+                omissions::report(format!("topic {topic} was not promoted: {reason}"));
+            }
+            show(&promotion, false, out).map(|()| ExitCode::SUCCESS)
+        }
         Some(Err(error)) => failed(error),
         None => Ok(interrupted(
             "the topics may still be read-only, and no longer mirrored: run the command again",
@@ -94,13 +99,6 @@ fn check_clock(
     }
     Ok((clock.ahead_ms.abs() > SKEW_MS_MAX)
         .then(|| format!("warning: {clock}, which affects retention and the age of the copy")))
-}
-
-fn exit_code(promotion: &Promotion) -> ExitCode {
-    for (topic, reason) in &promotion.left {
-        remark(&format!("ottla: topic {topic} was not promoted: {reason}"));
-    }
-    if promotion.left.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) }
 }
 
 fn show(promotion: &Promotion, is_planned: bool, out: &mut OutputWriter) -> Result<()> {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressStyle};
+use ottla_admin::omissions;
 use ottla_admin::units::{bytes_text, duration_text};
 use ottla_copy::{Missing, Note, Observer, Progress, Stage, Summary, TopicSummary};
 use ottla_protocol::text::counted;
@@ -29,6 +30,8 @@ pub struct Reporter<'a> {
     status: Option<ProgressBar>,
     last_line: Cell<Option<(Instant, Progress)>>,
     told: RefCell<BTreeSet<Note>>,
+    /// A mirror retries what it cannot copy, and stores it as a problem of the standby meanwhile. So it has no omissions.
+    pub is_mirror: bool,
 }
 
 impl<'a> Reporter<'a> {
@@ -40,6 +43,7 @@ impl<'a> Reporter<'a> {
             status: has_status.then(|| ProgressBar::new_spinner().with_style(style)),
             last_line: Cell::new(None),
             told: RefCell::default(),
+            is_mirror: false,
         }
     }
 
@@ -48,6 +52,14 @@ impl<'a> Reporter<'a> {
         let reporter = Reporter::new(out);
         notes.iter().for_each(|note| reporter.note(note));
         reporter
+    }
+
+    fn is_omission(&self, note: &Note) -> bool {
+        note.lack.is_some() && !self.is_mirror
+    }
+
+    pub fn has_omissions(&self) -> bool {
+        self.told.borrow().iter().any(|note| self.is_omission(note))
     }
 
     /// Removes the progress from a terminal.
@@ -107,6 +119,7 @@ impl<'a> Reporter<'a> {
         let outcome =
             if summary.has_damage { &format!("damaged records were skipped; {outcome}") } else { outcome };
         out.line(&match notes {
+            _ if self.has_omissions() => format!("{outcome}; the messages above say what is missing"),
             0 => outcome.to_owned(),
             1 => format!("{outcome}; read the note above"),
             _ => format!("{outcome}; read the {notes} notes above"),
@@ -162,13 +175,17 @@ impl Observer for Reporter<'_> {
             return;
         }
         let Note { subject, problem, advice, .. } = note;
-        if self.out.borrow().is_json() {
-            return self
-                .json(&json!({"kind": "note", "subject": subject, "problem": problem, "advice": advice}));
+        let is_json = self.out.borrow().is_json();
+        if is_json {
+            self.json(&json!({"kind": "note", "subject": subject, "problem": problem, "advice": advice}));
         }
         let tell = || {
-            remark(&format!("note: {subject}: {problem}"));
-            remark(&format!("  {advice}"));
+            if self.is_omission(note) {
+                omissions::report(format!("{subject}: {problem}; {advice}"));
+            } else if !is_json {
+                remark(&format!("note: {subject}: {problem}"));
+                remark(&format!("  {advice}"));
+            }
         };
         match &self.status {
             Some(status) => status.suspend(tell),

@@ -1,11 +1,13 @@
 //! `ottla restore`: copies a backup, or the topics in tiered storage, into a cluster.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use ottla_admin::times;
-use ottla_copy::{Condition, Error, Listed, Note, Place, Restore, SCHEMAS_TOPIC, Summary};
+use ottla_admin::{times, topic_settings};
+use ottla_client_sdk::{Client, Resource};
+use ottla_copy::{Condition, Error, Lack, Listed, Note, Place, Restore, SCHEMAS_TOPIC, Summary};
 
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
@@ -54,6 +56,9 @@ pub struct RestoreArgs {
     /// Restores the topics even if clients that the backup's ACLs deny could read them
     #[arg(long)]
     allow_wider_access: bool,
+    /// Restores records that are older than their topic's retention.ms, although retention then deletes them
+    #[arg(long)]
+    allow_expired: bool,
     #[command(flatten)]
     copy: CopyArgs,
 }
@@ -72,6 +77,7 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
     let mut options = args.copy.options(None, args.quick)?;
     options.selection.skips_damage = args.skip_damaged;
     options.selection.allows_wider_access = args.allow_wider_access;
+    options.selection.allows_expired = args.allow_expired;
     let skips_schemas =
         Patterns::of_option("--exclude-topic", &args.copy.exclude_topic)?.matches(SCHEMAS_TOPIC);
     let restore = Restore {
@@ -103,7 +109,7 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
     match done {
         Some(Ok(mut summary)) => {
             if !restore.settings.is_empty() {
-                note_unaltered(&mut summary);
+                note_unaltered(&target, &restore.settings, &mut summary).await?;
             }
             reporter.summarize(&summary, options.is_dry_run, "the topics are open to clients")
         }
@@ -125,19 +131,26 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
 }
 
 /// `--config` comes too late for a topic that is open.
-fn note_unaltered(summary: &mut Summary) {
+async fn note_unaltered(target: &Client, settings: &[(String, String)], summary: &mut Summary) -> Result<()> {
     let problem = "an earlier run has already restored it, so this --config is not applied to it";
     let advice = "use `ottla topic alter`; if records are gone already, delete the topic and restore again";
-    for topic in summary.topics.iter().filter(|topic| topic.was_finished) {
-        let subject = format!("topic {}", topic.name);
-        summary.notes.push(Note {
-            subject,
-            problem: problem.to_owned(),
-            advice: advice.to_owned(),
-            rejected_setting: None,
-            kind: None,
-        });
+    // The last value of a key counts.
+    let wanted: BTreeMap<String, String> = settings.iter().cloned().collect();
+    for name in summary.topics.iter().filter(|topic| topic.was_finished).map(|topic| &topic.name) {
+        let present = target.admin().describe_configs(&Resource::Topic(name.clone())).await?;
+        let is_in_effect = |(key, value): (&String, &String)| {
+            let entry = present.iter().find(|entry| entry.key == *key);
+            entry
+                .and_then(|entry| entry.value.as_deref())
+                .is_some_and(|has| topic_settings::is_same(has, value))
+        };
+        if !wanted.iter().all(is_in_effect) {
+            summary
+                .notes
+                .push(Note::new(format!("topic {name}"), problem, advice).lacking(Lack::Topic(name.clone())));
+        }
     }
+    Ok(())
 }
 
 /// Compares the patterns with the backup that is restored. A topic that was deleted by mistake is in an earlier one.
@@ -150,7 +163,9 @@ fn check_patterns(copy: &CopyArgs, restore: &Restore, listed: &[Listed]) -> Resu
             .or_else(|| finished().next_back()),
     };
     // The restore itself says what is wrong with another one.
-    let Some(chosen) = chosen.filter(|one| one.condition == Condition::Complete) else {
+    let Some(chosen) =
+        chosen.filter(|one| matches!(one.condition, Condition::Complete | Condition::Partial(_)))
+    else {
         return Ok(Vec::new());
     };
     let owner = format!("of backup {}", chosen.number);

@@ -271,6 +271,12 @@ impl Sink for BackupSink<'_> {
         Ok(())
     }
 
+    fn keep_omissions(&self, omissions: Vec<Note>) {
+        let notes = &mut self.catalog.borrow_mut().notes;
+        notes.retain(|note| note.lack.is_none());
+        notes.extend(omissions);
+    }
+
     async fn finish(&self, cuts: &ByPartition<Cut>) -> Result<(), Error> {
         let catalog = self.catalog.take();
         let mut manifest = Manifest {

@@ -22,8 +22,8 @@ use crate::error::Error;
 use crate::model::{
     Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Security, Topic, by_partition,
 };
-use crate::options::{Mode, Restore, Selection};
-use crate::report::{Note, Observer};
+use crate::options::{ABSENT_NAME, Mode, Restore, Selection};
+use crate::report::{Lack, Note, Observer};
 use crate::restoring::{SourceKind, Survey, new_names, old_names};
 use crate::salvage::Salvage;
 use crate::{SCHEMAS_TOPIC, transactions};
@@ -96,8 +96,13 @@ impl BackupSource {
         }
         let (cuts, salvages) =
             survey.finish(old_topics(), &names, &format!("backup {number}"), &mut catalog)?;
-        if let Some(until_ms) = restore.until_ms {
-            catalog.notes.extend(time_notes(&manifest, &catalog.topics, until_ms));
+        if restore.backup.is_none() && restore.until_ms.is_some_and(|until_ms| manifest.time_ms < until_ms) {
+            let problem = format!(
+                "it started at {}, before the requested time, so records written after it are not restored",
+                time(manifest.time_ms)
+            );
+            let advice = format!("make a newer backup, or accept this one with --backup {number}");
+            catalog.notes.push(Note::new(format!("backup {number}"), problem, advice).lacking(Lack::Other));
         }
         let positions =
             manifest.positions.into_iter().filter(|position| selection.has_group(&position.group));
@@ -238,6 +243,15 @@ fn catalog_without_topics(
     names: &BTreeMap<String, String>,
     is_whole: bool,
 ) -> Catalog {
+    let is_relevant = |note: &&Note| match &note.lack {
+        Some(Lack::Topic(name)) => selection.has_topic(name),
+        Some(Lack::Topics) => selection.has_topic(ABSENT_NAME),
+        Some(Lack::Group(id)) => selection.has_group(id),
+        Some(Lack::Groups) => selection.has_group(ABSENT_NAME),
+        Some(Lack::Acls) => is_whole && !selection.skips_acls,
+        Some(Lack::Quotas) => is_whole && !selection.skips_quotas,
+        Some(Lack::Other) | None => true,
+    };
     let mut catalog = Catalog {
         cluster_id: manifest.cluster_id.clone(),
         topics: Vec::new(),
@@ -248,7 +262,7 @@ fn catalog_without_topics(
             .filter(|_| !selection.skips_quotas)
             .filter_map(StoredQuota::read)
             .collect(),
-        notes: manifest.notes.clone(),
+        notes: manifest.notes.iter().filter(is_relevant).cloned().collect(),
         groups: manifest
             .positions
             .iter()
@@ -281,25 +295,4 @@ fn catalog_without_topics(
         ));
     }
     catalog
-}
-
-/// Where a restore up to a time is not the state of that time.
-fn time_notes(manifest: &Manifest, topics: &[Topic], until_ms: i64) -> Vec<Note> {
-    let (number, begun) = (manifest.number, time(manifest.time_ms));
-    if manifest.time_ms < until_ms {
-        let problem = format!("it started at {begun}, before the requested time");
-        return vec![Note::new(
-            format!("backup {number}"),
-            problem,
-            "records written after the backup are not restored",
-        )];
-    }
-    let note = |topic: &Topic| {
-        Note::new(
-            format!("topic {}", topic.name),
-            format!("it is compacted, and may lack values that were replaced between that time and {begun}"),
-            "an earlier backup may have them; choose it with --backup",
-        )
-    };
-    topics.iter().filter(|topic| topic.is_compacted()).map(note).collect()
 }

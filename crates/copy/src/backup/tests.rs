@@ -548,7 +548,7 @@ async fn a_restore_selects_renames_and_cuts_records_and_positions() {
     let whole = all.catalog().await.unwrap();
     assert_eq!((&whole.acls, &whole.quotas), (&cluster.catalog.acls, &cluster.catalog.quotas));
     assert_eq!(all.positions(&whole.topics).await.unwrap().0, [position("t", 3), position("u", 1)]);
-    assert_has(&problems(&whole.notes), "topic t: its records begin at 1970-01-01T00:00:00.001Z");
+    assert_eq!(whole.oldest_ms["t"], 1);
 
     let for_ever = Restore { settings: vec![("retention.ms".into(), "-1".into())], ..Restore::default() };
     let kept = shelf.open(for_ever, None).await.unwrap().catalog().await.unwrap();

@@ -22,7 +22,7 @@ pub struct Listed {
     pub condition: Condition,
     /// When it was begun, in ms since 1970; 0 if that is not known.
     pub time_ms: i64,
-    /// This and what follows is only known of a complete one.
+    /// This and what follows is only known of a complete or partial one.
     pub cluster_id: String,
     pub topics: Vec<String>,
     /// Those with positions.
@@ -35,6 +35,8 @@ pub struct Listed {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
     Complete,
+    /// It can be restored, but lacks something that was selected, as this text says.
+    Partial(String),
     /// It was interrupted, or still runs.
     #[default]
     Unfinished,
@@ -48,6 +50,7 @@ impl Condition {
     pub fn as_str(&self) -> &'static str {
         match self {
             Condition::Complete => "complete",
+            Condition::Partial(_) => "partial",
             Condition::Unfinished => "unfinished",
             Condition::Unreadable(_) => "unreadable",
         }
@@ -55,12 +58,24 @@ impl Condition {
 }
 
 impl Listed {
-    fn complete(manifest: &Manifest) -> Self {
+    fn of(manifest: &Manifest) -> Self {
+        let omissions = manifest.notes.iter().filter(|note| note.lack.is_some());
+        let omissions = omissions.map(|note| format!("{}: {}", note.subject, note.problem));
+        let damaged = manifest.topics.iter().flat_map(StoredTopic::each_log);
+        let damaged =
+            damaged.filter(|(_, log)| log.was_offline || log.chunks.iter().any(|it| it.is_skipped()));
+        let damaged =
+            damaged.map(|(partition, _)| format!("partition {partition}: damaged records were skipped"));
+        let mut lacks = omissions.chain(damaged);
+        let condition = lacks.next().map_or(Condition::Complete, |first| match lacks.count() {
+            0 => Condition::Partial(first),
+            more => Condition::Partial(format!("{first} (and {more} more)")),
+        });
         let logs = manifest.topics.iter().flat_map(|stored| &stored.logs);
         let groups: BTreeSet<_> = manifest.positions.iter().map(|position| &position.group).collect();
         Self {
             number: manifest.number,
-            condition: Condition::Complete,
+            condition,
             time_ms: manifest.time_ms,
             cluster_id: manifest.cluster_id.clone(),
             topics: manifest.topics.iter().map(|stored| stored.topic.name.clone()).collect(),
@@ -86,7 +101,7 @@ pub fn list(place: &Place) -> LocalBoxFuture<'_, Result<Vec<Listed>, Error>> {
                 continue;
             }
             all.push(match history.manifest(number).await {
-                Ok(manifest) => Listed::complete(&manifest),
+                Ok(manifest) => Listed::of(&manifest),
                 Err(Error::Damaged(files)) => other(Condition::Unreadable(files.join(", "))),
                 Err(Error::Refused(why)) => other(Condition::Unreadable(why)),
                 Err(Error::Archived(name)) => other(Condition::Unreadable(format!("{name} is archived"))),
@@ -97,7 +112,7 @@ pub fn list(place: &Place) -> LocalBoxFuture<'_, Result<Vec<Listed>, Error>> {
     })
 }
 
-/// Reads and checks all files of the backup with this number, or of the last one that was finished.
+/// Reads and checks all files of the backup with this number, or of the last one that was finished. The observer gets its omissions.
 ///
 /// # Errors
 /// [`Error::Damaged`] names all that are damaged or missing. [`Error::NotFound`] if there is no such backup, or it was not finished.
@@ -113,8 +128,9 @@ pub fn verify<'a>(
             observer.note(&note);
         }
         let manifest = history.manifest(number).await?;
+        manifest.notes.iter().filter(|note| note.lack.is_some()).for_each(|note| observer.note(note));
         read_all(place, &manifest.topics, observer, false, |_, _, _| {}).await?;
-        Ok(Listed::complete(&manifest))
+        Ok(Listed::of(&manifest))
     })
 }
 

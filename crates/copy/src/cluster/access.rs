@@ -14,7 +14,7 @@ use ottla_protocol::acl::Hosts;
 use crate::error::Error;
 use crate::model::Catalog;
 use crate::options::Selection;
-use crate::report::Note;
+use crate::report::{Lack, Note};
 
 /// The notes of [`add_acls`] and [`add_quotas`], as far as they can be foreseen. Changes nothing.
 pub(super) async fn check(client: &Client, catalog: &Catalog) -> Result<Vec<Note>, Error> {
@@ -45,7 +45,7 @@ pub(super) async fn add_acls(
                      --allow-wider-access"
                 )));
             }
-            notes.push(acl_note(acl, &why).unmirrored());
+            notes.push(acl_note(acl, &why).unmirrored().lacking(Lack::Acls));
         }
     }
     Ok(notes)
@@ -68,6 +68,7 @@ pub(super) async fn add_quotas(client: &Client, wanted: &[Quota]) -> Result<Vec<
         notes.extend(refused.map(|why| {
             let problem = format!("{}={value} is not copied: {why}", key.name());
             Note::new(format!("quota of {entity}"), problem, "set it on the target with `ottla quota set`")
+                .lacking(Lack::Quotas)
         }));
     }
     Ok(notes)
@@ -119,7 +120,8 @@ impl<'a> Missing<'a> {
                             "they are not copied: the target's user lacks AlterConfigs on the cluster",
                             "grant that permission and run the command again, or use `ottla quota set`",
                         )
-                        .unmirrored(),
+                        .unmirrored()
+                        .lacking(Lack::Quotas),
                     );
                 }
                 present => missing.find_quotas(quotas, &present.map_err(Error::Target)?),

@@ -5,20 +5,21 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
-use ottla_client_sdk::internals::CollectMap as _;
+use ottla_admin::hidden_topics;
+use ottla_client_sdk::internals::{CollectMap as _, avoid_cluster_denials};
 use ottla_client_sdk::{
-    self as sdk, Acl, AclFilter, Admin, Client, ConfigEntry, ErrorCode, Operation, Permission, QuotaEntity,
-    Resource, ResourceType,
+    self as sdk, AclFilter, Admin, Client, ConfigEntry, ErrorCode, Operation, QuotaEntity, Resource,
 };
 use tokio::time::timeout;
 
+use super::positions::OFFSETS_TOPIC;
 use super::review::security::settings_of;
 use super::{access, durability, settings, upstream};
 use crate::decisions::Origins;
 use crate::error::Error;
 use crate::model::{Catalog, Security, Standing, Topic};
-use crate::options::Selection;
-use crate::report::Note;
+use crate::options::{ABSENT_NAME, Selection};
+use crate::report::{Lack, Note};
 
 /// Brokers do not mark all of these as internal. Other names that begin with `__` are those of applications.
 pub(super) const BROKERS_TOPICS: [&str; 6] = [
@@ -31,8 +32,6 @@ pub(super) const BROKERS_TOPICS: [&str; 6] = [
 ];
 /// Amazon MSK writes to these for its own monitoring, so that a source with them would never be idle.
 const MSK_TOPICS: [&str; 2] = ["__amazon_msk_canary", "__amazon_msk_canary_state"];
-/// No cluster has this topic. A broker says so only to those who may describe it, and so presumably all topics.
-const ABSENT_TOPIC: &str = "0-absent-topic-of-an-ottla-copy";
 /// Kafka has delegation tokens only with one of these.
 const TOKEN_KEYS: [&str; 2] = ["delegation.token.secret.key", "delegation.token.master.key"];
 /// The subject of the note that the ACLs could not be read. Backups store it, so it must not change.
@@ -51,15 +50,26 @@ const BROKER_SETTINGS_ADVICE: &str = "set those that you need on the target with
 pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: bool) -> Result<Catalog, Error> {
     let admin = client.admin();
     let cluster = admin.describe_cluster().await.map_err(Error::Source)?;
-    let acls = admin.list_acls(&AclFilter::all()).await;
+    avoid_cluster_denials(client).await;
+    // What is only read for notes is not requested if that would be denied.
+    let granted = admin.cluster_authorized_operations().await.ok();
+    let may = |operation| granted.as_ref().is_none_or(|all| all.contains(&operation));
+    let acls = if selection.skips_acls && !may(Operation::Describe) {
+        Err(denial("DescribeAcls"))
+    } else {
+        admin.list_acls(&AclFilter::all()).await
+    };
+    let may_describe = !acls.as_ref().is_err_and(is_denied_on_cluster);
     let has_authorizer = !acls.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::SecurityDisabled));
     let users = match &acls {
         // Users need the same right to be listed, and without it Kafka 4.4 does not answer at all.
-        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Err(error.clone()),
+        Err(error) if !may_describe => Err(error.clone()),
         _ => admin.list_users().await.map(|users| Vec::from_iter(users.into_iter().map(|user| user.name))),
     };
 
-    let visible = selected(&admin, selection).await?;
+    let listed = admin.list_topics().await.map_err(Error::Source)?;
+    let visible = listed.iter().filter(|topic| !topic.is_internal && is_selected(&topic.name, selection));
+    let visible = Vec::from_iter(visible.cloned());
     let cluster_id = cluster.id.clone().unwrap_or_default();
     let (mut topics, mut denied) = (Vec::new(), Vec::new());
     for (listed, described) in visible.iter().zip(describe(client, &cluster_id, &visible).await?) {
@@ -77,14 +87,12 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
         if !is_lenient {
             refuse_unreadable(&admin, &catalog.topics).await?;
         }
-        let known = acls.as_deref().unwrap_or_default();
-        catalog.notes = hidden_topics(&admin, selection, known, &visible, &mut catalog.hidden)
-            .await
-            .map_err(Error::Source)?;
+        find_hidden(&admin, selection, &listed, may_describe, &mut catalog).await.map_err(Error::Source)?;
     }
-    if acls.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::ClusterAuthorizationFailed)) {
+    if !may_describe && selection.has_group(ABSENT_NAME) {
         let problem = "some may be missing, since the source lists only those that its user may describe";
-        catalog.notes.push(Note::new("groups", problem, "grant Describe on the cluster").unmirrored());
+        let advice = "grant Describe on the cluster, or select the groups with --group or --no-groups";
+        catalog.notes.push(Note::new("groups", problem, advice).unmirrored().lacking(Lack::Groups));
     }
     catalog.standing.security =
         (!selection.skips_acls).then_some(Security { has_authorizer, settings: None });
@@ -93,7 +101,7 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
             "the user needs Describe on the cluster; or use --no-acls, and create them with `ottla acl add`";
         catalog.standing.acls = acls.as_ref().ok().map(|acls| acls.iter().map(access::fingerprint).collect());
         catalog.standing.hides_acls = acls.is_err();
-        catalog.acls = or_note(acls, UNREAD_ACLS, advice, &mut catalog.notes)?;
+        catalog.acls = or_note(acls, UNREAD_ACLS, advice, Some(Lack::Acls), &mut catalog.notes)?;
         let groups = match selection.groups {
             Some(_) => admin.list_groups().await.map_err(Error::Source)?,
             None => Vec::new(),
@@ -106,19 +114,30 @@ pub(super) async fn read(client: &Client, selection: &Selection, is_lenient: boo
         let advice = "the user needs DescribeConfigs on the cluster; or use --no-quotas, and set them with `ottla quota set`";
         let quotas = admin.list_quotas(&QuotaEntity::default()).await;
         catalog.standing.has_quotas = quotas.is_ok();
-        catalog.quotas = or_note(quotas, "quotas", advice, &mut catalog.notes)?;
+        catalog.quotas = or_note(quotas, "quotas", advice, Some(Lack::Quotas), &mut catalog.notes)?;
     }
 
     catalog.standing.users = users.as_ref().ok().cloned();
-    let left_behind = [
-        ("SCRAM users", "Describe", users.map(|names| names.iter().map(|name| note_of_user(name)).collect())),
-        ("group settings", "DescribeConfigs", group_settings(&admin, selection, &mut catalog.standing).await),
-        ("broker settings", "DescribeConfigs", broker_settings(&admin, &mut catalog.standing).await),
-    ];
+    let users = users.map(|names| names.iter().map(|name| note_of_user(name)).collect());
+    let mut left_behind = vec![("SCRAM users", "Describe", users)];
+    let [groups, brokers] =
+        if selection.skips_acls && selection.skips_quotas && !may(Operation::DescribeConfigs) {
+            [Err(denial("ListConfigResources")), Err(denial("DescribeConfigs"))]
+        } else {
+            let groups = group_settings(&admin, selection, &mut catalog.standing).await;
+            [groups, broker_settings(&admin, &mut catalog.standing).await]
+        };
+    left_behind.extend([
+        ("group settings", "DescribeConfigs", groups),
+        ("broker settings", "DescribeConfigs", brokers),
+    ]);
+    // A copy of nothing but topics and offsets needs no permission on the cluster. A standby has to be compared with its source.
+    let is_optional = selection.skips_acls && selection.skips_quotas && !is_lenient;
+    left_behind.retain(|(_, _, notes)| !(is_optional && notes.as_ref().is_err_and(is_denied_on_cluster)));
     for (subject, right, notes) in left_behind {
         let advice =
             format!("they are never copied; to have them listed, the user needs {right} on the cluster");
-        let notes = or_note(notes, subject, &advice, &mut catalog.notes)?;
+        let notes = or_note(notes, subject, &advice, None, &mut catalog.notes)?;
         catalog.notes.extend(notes);
     }
     upstream::extend(&mut catalog, client, selection).await?;
@@ -132,17 +151,10 @@ pub(super) fn origins(cluster_id: &str, topics: &[sdk::Topic]) -> Origins {
     topics.iter().map(|topic| (topic.name.to_string(), origin(cluster_id, topic))).collect_map()
 }
 
-/// The selected topics that the user may describe.
-async fn selected(admin: &Admin, selection: &Selection) -> Result<Vec<sdk::Topic>, Error> {
-    let mut visible = admin.list_topics().await.map_err(Error::Source)?;
-    visible.retain(|topic| !topic.is_internal && is_selected(&topic.name, selection));
-    Ok(visible)
-}
-
 /// Brokers create that topic for the first transactional id. To list the ids needs a right on each, and there may be millions.
 pub(crate) async fn may_have_transactions(client: &Client) -> bool {
-    let described = client.admin().describe_topic("__transaction_state").await;
-    !described.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition))
+    let topics = client.admin().list_topics().await.unwrap_or_default();
+    topics.iter().any(|topic| topic.name == "__transaction_state")
 }
 
 /// See [`Topic::origin`].
@@ -229,63 +241,76 @@ fn refuse_without(right: &str, topics: &[&str]) -> Result<(), Error> {
     )))
 }
 
-/// Brokers leave out of their metadata what a user may not describe. Their log directories show it, to those who may describe the cluster.
-async fn hidden_topics(
+/// Adds a note for each selected topic that the user may not describe, or one for all if their names cannot be found out. In that
+/// case, patterns that do not match every name select among the visible topics.
+async fn find_hidden(
     admin: &Admin,
     selection: &Selection,
-    acls: &[Acl],
-    visible: &[sdk::Topic],
-    hidden: &mut Vec<String>,
-) -> Result<Vec<Note>, sdk::Error> {
-    let is_hidden = async |name: &str| match admin.describe_topic(name).await {
-        Err(error) if error.code().is_none() => Err(error),
-        described => Ok(described.is_err_and(|error| is_denied(&error))),
-    };
-    let denies = |acl: &Acl| acl.resource_type == ResourceType::Topic && acl.permission == Permission::Deny;
-    if !acls.iter().any(denies) && !is_hidden(ABSENT_TOPIC).await? {
-        return Ok(Vec::new());
-    }
-    let directories = match admin.describe_log_directories().await {
-        Err(error) if error.is_retriable() => return Err(error),
-        directories => directories.unwrap_or_default(),
-    };
-    if directories.is_empty() {
-        return Ok(vec![Note::new(
-            "topics",
-            "the source's user is not authorized to describe all topics, and those that are hidden are not copied",
-            "grant Describe on all topics, or grant it on the cluster to list the hidden topics",
-        ).unmirrored()]);
-    }
-    let replicas = directories.iter().flat_map(|directory| &directory.replicas);
-    let mut names: Vec<&str> = replicas.map(|(place, _)| place.topic.as_str()).collect();
-    names.sort_unstable();
-    names.dedup();
-    let mut notes = Vec::new();
-    for name in names {
-        let is_visible = visible.binary_search_by(|topic| topic.name.as_str().cmp(name)).is_ok();
-        if !is_visible && is_selected(name, selection) && is_hidden(name).await? {
-            hidden.push(name.to_owned());
-            notes.push(Note::new(
-                format!("topic {name}"),
-                "it is not copied: the source's user is not authorized to describe it",
-                "grant Read and DescribeConfigs on it, or use --exclude-topic",
-            ));
+    listed: &[sdk::Topic],
+    may_describe_cluster: bool,
+    catalog: &mut Catalog,
+) -> Result<(), sdk::Error> {
+    let Some(unlisted) = hidden_topics::unlisted(admin, listed).await? else {
+        // Managed services reveal no names. Whoever may describe a topic that does not exist presumably sees all.
+        let probe = vec![ABSENT_NAME.to_owned()];
+        if selection.has_topic(ABSENT_NAME)
+            && (!may_describe_cluster || !hidden_topics::denied(admin, probe).await?.is_empty())
+        {
+            let problem = "some may be missing, since the source lists only those that its user may describe";
+            let advice = "grant Describe on the cluster and on all topics, or select the topics with --topic";
+            catalog.notes.push(Note::new("topics", problem, advice).unmirrored().lacking(Lack::Topics));
         }
+        return Ok(());
+    };
+    if unlisted.contains(OFFSETS_TOPIC)
+        && !selection.skips_groups
+        && admin.list_fenced_brokers().await.is_ok_and(|offline| !offline.is_empty())
+    {
+        let problem = format!(
+            "some may be missing, since brokers are offline, and {OFFSETS_TOPIC} is hidden from the source's user"
+        );
+        let advice = "start the brokers, or grant Describe on that topic";
+        catalog.notes.push(Note::new("groups", problem, advice).unmirrored().lacking(Lack::Groups));
     }
-    Ok(notes)
+    let selected = unlisted.into_iter().filter(|name| is_selected(name, selection)).collect();
+    catalog.hidden = hidden_topics::denied(admin, selected).await?;
+    catalog.notes.extend(catalog.hidden.iter().map(|name| {
+        Note::new(
+            format!("topic {name}"),
+            "it is not copied: the source's user is not authorized to describe it",
+            "grant Read and DescribeConfigs on it, or use --exclude-topic",
+        )
+        .lacking(Lack::Topic(name.clone()))
+    }));
+    Ok(())
+}
+
+/// What the cluster would answer to a user who lacks the permission.
+fn denial(request: &str) -> sdk::Error {
+    sdk::Error::Refused {
+        what: request.to_owned(),
+        code: ErrorCode::ClusterAuthorizationFailed,
+        message: None,
+    }
+}
+
+fn is_denied_on_cluster(error: &sdk::Error) -> bool {
+    error.code() == Some(ErrorCode::ClusterAuthorizationFailed)
 }
 
 fn is_denied(error: &sdk::Error) -> bool {
     error.code() == Some(ErrorCode::TopicAuthorizationFailed)
 }
 
-/// What a cluster refuses to tell is a note. If it does not answer, that is an error.
+/// What a cluster refuses to tell is a note, with this `lack` if only a permission is missing. If it does not answer, that is an error.
 fn or_note<T>(
     read: Result<Vec<T>, sdk::Error>,
     subject: &str,
     advice: &str,
+    lack: Option<Lack>,
     notes: &mut Vec<Note>,
 ) -> Result<Vec<T>, Error> {
+    let lack = lack.filter(|_| read.as_ref().is_err_and(is_denied_on_cluster));
     let (why, advice) = match read {
         Ok(all) => return Ok(all),
         Err(sdk::Error::Unsupported { .. }) => {
@@ -300,9 +325,8 @@ fn or_note<T>(
             None => return Err(Error::Source(error)),
         },
     };
-    notes.push(
-        Note::new(subject, format!("they cannot be read from the source ({why})"), advice).unmirrored(),
-    );
+    let note = Note::new(subject, format!("they cannot be read from the source ({why})"), advice);
+    notes.push(Note { lack, ..note.unmirrored() });
     Ok(Vec::new())
 }
 
@@ -404,8 +428,8 @@ pub(super) async fn note_of_cluster_settings(client: &Client) -> Option<Note> {
 /// A note on what was set for a group or for brokers at run time.
 fn own_settings(resource: &Resource, entries: &[ConfigEntry], advice: &str) -> Option<Note> {
     let shown = |entry: &ConfigEntry| match (entry.key.as_str(), entry.value.as_deref()) {
-        // Every cluster has this one (KIP-966).
-        ("min.insync.replicas", Some("1")) => None,
+        // Every cluster has this one (KIP-966). `durability` names the topics for which the target's value is too low.
+        (settings::MIN_INSYNC, _) => None,
         // This remains after a broker is uncordoned.
         ("cordoned.log.dirs", Some("")) => None,
         (key, Some(value)) if !entry.is_sensitive => Some(format!("{key}={value}")),
@@ -433,17 +457,41 @@ mod tests {
     fn a_refusal_is_a_note_and_an_outage_an_error() {
         let refused = |code| sdk::Error::Refused { what: "quotas".to_owned(), code, message: None };
         let mut notes = Vec::new();
-        let denied =
-            or_note::<()>(Err(refused(ErrorCode::ClusterAuthorizationFailed)), "quotas", "", &mut notes);
+        let denied = or_note::<()>(
+            Err(refused(ErrorCode::ClusterAuthorizationFailed)),
+            "quotas",
+            "",
+            Some(Lack::Quotas),
+            &mut notes,
+        );
         assert!(denied.unwrap().is_empty());
-        assert!(or_note::<()>(Err(refused(ErrorCode::NotController)), "quotas", "", &mut notes).is_err());
-        assert!(or_note::<()>(Err(sdk::Error::Closed("client")), "quotas", "", &mut notes).is_err());
+        assert!(
+            or_note::<()>(
+                Err(refused(ErrorCode::NotController)),
+                "quotas",
+                "",
+                Some(Lack::Quotas),
+                &mut notes
+            )
+            .is_err()
+        );
+        assert!(
+            or_note::<()>(Err(sdk::Error::Closed("client")), "quotas", "", Some(Lack::Quotas), &mut notes)
+                .is_err()
+        );
         assert!(
             matches!(&notes[..], [note] if note.problem.contains("CLUSTER_AUTHORIZATION_FAILED")),
             "{notes:?}"
         );
-        or_note::<()>(Err(refused(ErrorCode::UnknownTopicOrPartition)), "brokers", "", &mut notes).unwrap();
-        assert_eq!(notes.len(), 2);
+        or_note::<()>(
+            Err(refused(ErrorCode::UnknownTopicOrPartition)),
+            "ACLs",
+            "",
+            Some(Lack::Acls),
+            &mut notes,
+        )
+        .unwrap();
+        assert_eq!(Vec::from_iter(notes.into_iter().map(|it| it.lack)), [Some(Lack::Quotas), None]);
     }
 
     #[test]
@@ -454,7 +502,7 @@ mod tests {
             (entry.is_set_here, entry.is_sensitive) = (is_set_here, key.ends_with("password"));
             entry
         };
-        let mut entries = vec![entry("min.insync.replicas", "1", true), entry("num.partitions", "3", false)];
+        let mut entries = vec![entry("min.insync.replicas", "2", true), entry("num.partitions", "3", false)];
         entries.push(entry("cordoned.log.dirs", "", true));
         assert_eq!(own_settings(&Resource::Brokers, &entries, ""), None);
         entries.extend([entry("ssl.key.password", "secret", true), entry("log.roll.ms", "5", true)]);

@@ -8,15 +8,17 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use ottla_admin::planner::Resizer;
 use ottla_client_sdk::internals::{self, Attempts, CollectMap as _};
-use ottla_client_sdk::{self as sdk, Broker, Client, ErrorCode, Resource, TopicPartition};
-use ottla_protocol::generated::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
+use ottla_client_sdk::{self as sdk, Broker, Client, ErrorCode, Operation, Resource, TopicPartition};
+use ottla_protocol::generated::create_topics::{
+    CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::settings::{self, MIN_INSYNC, number};
 use super::target::Target;
 use crate::error::Error;
 use crate::model::Topic;
-use crate::report::Note;
+use crate::report::{Lack, Note};
 
 /// How long the end of a copy waits for new replicas to catch up.
 const CATCH_UP_MAX: Duration = Duration::from_secs(10);
@@ -35,14 +37,19 @@ const CREATE_TOPICS_VERSIONS: (i16, i16) = (5, 7);
 pub(super) async fn source_default(client: &Client) -> i16 {
     let asked = async {
         let brokers = client.admin().describe_cluster().await.ok().filter(|it| it.brokers.len() > 1)?.brokers;
+        let granted = client.admin().cluster_authorized_operations().await.ok()?;
+        granted.contains(&Operation::DescribeConfigs).then_some(())?;
         let (default, _) = defaults(client, &brokers).await?;
         i16::try_from(default.min(brokers.len())).ok()
     };
     timeout(DEFAULTS_MAX, asked).await.ok().flatten().unwrap_or(1).min(SAFE_REPLICAS)
 }
 
-/// The number of replicas that the target would give to this topic by default, if it tells.
-pub(super) async fn target_default(client: &Client, name: &str) -> Result<Option<i16>, sdk::Error> {
+/// The replication factor and the settings that the target would give to this missing topic by default, if it tells.
+pub(super) async fn default_topic(
+    client: &Client,
+    name: &str,
+) -> Result<Option<CreatableTopicResult>, sdk::Error> {
     let topic =
         CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: -1, ..Default::default() };
     let timeout_ms = i32::try_from(DEFAULTS_MAX.as_millis()).expect("a few seconds");
@@ -53,7 +60,7 @@ pub(super) async fn target_default(client: &Client, name: &str) -> Result<Option
         internals::check(code, |code| sdk::Error::Topic { topic: name.to_owned(), code, message: None })
     };
     match internals::ask_controller(client, &request, CREATE_TOPICS_VERSIONS, judge).await {
-        Ok(response) => Ok(response.topics.first().map(|it| it.replication_factor)),
+        Ok(response) => Ok(response.topics.into_iter().next()),
         Err(error) if error.is_retriable() => Err(error),
         Err(_) => Ok(None),
     }
@@ -106,7 +113,8 @@ pub(super) async fn add_replicas(target: &Target, topics: &[&Topic]) -> Result<V
                     format!("it has fewer replicas than on the source, and adding them has failed: {error}"),
                     "remove the cause, and add replicas with `ottla topic move TOPIC --to BROKERS --replicas COUNT`",
                 )
-                .unmirrored(),
+                .unmirrored()
+                .lacking(Lack::Topic(topic.name.clone())),
             );
         }
     }

@@ -7,6 +7,7 @@ mod brokers;
 mod catalog;
 mod copies;
 mod durability;
+pub(crate) mod expiry;
 pub(crate) mod failback;
 mod fetch;
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::ends::Source;
 use crate::error::Error;
 use crate::model::{Position, Topic};
 use crate::options::Selection;
-use crate::report::Note;
+use crate::report::{Lack, Note};
 
 /// The `ottla.version` from which a cluster makes groups wait.
 const PENDING_GROUPS_LEVEL: i16 = 12;
@@ -43,15 +43,22 @@ pub(super) struct PendingOffsets {
 }
 
 impl PendingOffsets {
-    /// Fails if consumers on the target wait for offsets that are not among the source's.
+    /// Fails if consumers on the target wait for offsets that are not among the source's, or if a running source cannot
+    /// return all offsets: they could not be added once the topics are open.
     pub(super) async fn read(
         source: &dyn Source,
+        topics: &[Topic],
         target: &Client,
         selection: &Selection,
     ) -> Result<Self, Error> {
-        let topics = source.catalog().await?.topics;
-        // The engine reports the notes when it reads the offsets that it stores.
-        let (positions, _notes) = source.positions(&topics).await?;
+        // The engine reports the other notes when it reads the offsets that it stores.
+        let (positions, notes) = source.positions(topics).await?;
+        if let Some(Note { subject, problem, .. }) = notes.iter().find(|note| note.lack.is_some()) {
+            return Err(Error::Refused(format!(
+                "{subject}: {problem}. No topic was opened, since committed offsets cannot be copied afterwards: remove the cause, \
+                 select other groups with --group, or use --no-groups"
+            )));
+        }
         let mut pending = Self::default();
         for position in positions {
             pending.expected.entry(position.topic.clone()).or_default().push(position);
@@ -145,7 +152,8 @@ impl PendingOffsets {
                     "its application is running, and may have loaded its state from an incomplete {changelog}"
                 ),
                 "stop the application, delete its local state, and start it again",
-            );
+            )
+            .lacking(Lack::Group(group.to_owned()));
             let is_running = !client.admin().describe_group(group).await?.members.is_empty();
             Ok(Vec::from_iter(is_running.then_some(note)))
         });
@@ -217,7 +225,7 @@ fn with_reset(group: &str, problem: String, positions: &[&Position]) -> Note {
         "stop its consumers, and once the topic is open, use `ottla group reset` to set {}",
         Vec::from_iter(offsets).join(", ")
     );
-    Note::new(format!("group {group}"), problem, advice)
+    Note::new(format!("group {group}"), problem, advice).lacking(Lack::Group(group.to_owned()))
 }
 
 fn unchecked(subject: &str, why: impl std::fmt::Display) -> Vec<Note> {

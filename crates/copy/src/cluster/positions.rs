@@ -14,7 +14,7 @@ use ottla_protocol::generated::offset_fetch::{OffsetFetchRequest, OffsetFetchRes
 use crate::error::Error;
 use crate::model::{Position, Topic};
 use crate::options::Selection;
-use crate::report::Note;
+use crate::report::{Lack, Note};
 
 /// From version 2 on a request can ask for all topics; later ones than 7 have another shape.
 const OFFSET_FETCH_VERSIONS: (i16, i16) = (2, 7);
@@ -26,7 +26,7 @@ const UNSTABLE_MAX: Duration = Duration::from_secs(3);
 const COMMIT_BYTES_MAX: usize = 500_000;
 /// What a position takes there besides its names and metadata, at most.
 const POSITION_BYTES: usize = 100;
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The number of partitions of each topic that is copied.
 type Copied<'a> = BTreeMap<&'a str, i32>;
@@ -45,9 +45,12 @@ impl PositionReader {
         selection: &Selection,
         topics: &[Topic],
     ) -> Result<(Vec<Position>, Vec<Note>), Error> {
+        if selection.skips_groups {
+            return Ok(Default::default());
+        }
         let copied: Copied<'_> =
             topics.iter().map(|topic| (topic.name.as_str(), topic.partitions)).collect_map();
-        let mut notes = Vec::from_iter(without_coordinator(client).await);
+        let mut notes = Vec::from_iter(without_coordinator(client).await.map_err(Error::Source)?);
         let mut groups = client.admin().list_groups().await.map_err(Error::Source)?;
         groups.retain(|group| selection.has_group(&group.id));
         // Two brokers list a group while it moves between them.
@@ -67,7 +70,7 @@ impl PositionReader {
                     format!("group {}", group.id),
                     format!("its committed offsets cannot be read: {error}"),
                     "fix the cause and copy again before the topics are opened, or set them with `ottla group reset`",
-                ).unmirrored()),
+                ).unmirrored().lacking(Lack::Group(group.id.clone()))),
                 Err(error) => return Err(Error::Source(error)),
             }
         }
@@ -108,16 +111,19 @@ impl PositionReader {
 }
 
 /// Brokers list only the groups that they coordinate, so those of a partition without a leader are missing without an error.
-async fn without_coordinator(client: &Client) -> Option<Note> {
-    let topic = client.admin().describe_topic(OFFSETS_TOPIC).await.ok()?;
-    topic.partitions.iter().any(|partition| partition.leader.is_none()).then(|| {
+async fn without_coordinator(client: &Client) -> Result<Option<Note>, ClientError> {
+    // A request for the topic by name would be an error or a denial if it is missing or hidden.
+    let topics = client.admin().list_topics().await?;
+    let mut partitions = topics.iter().filter(|it| it.name == OFFSETS_TOPIC).flat_map(|it| &it.partitions);
+    Ok(partitions.any(|partition| partition.leader.is_none()).then(|| {
         Note::new(
             "groups",
             format!("some may be missing, since partitions of {OFFSETS_TOPIC} have no leader on the source"),
             "start the brokers that are down before the copy ends",
         )
         .unmirrored()
-    })
+        .lacking(Lack::Groups)
+    }))
 }
 
 /// Whether the error concerns one group and will stay, as opposed to an outage or a failed login.
@@ -281,7 +287,11 @@ fn not_stored(group: &str, error: ClientError, is_last: bool) -> Result<Note, Er
         "check its offsets with `ottla group describe`, and correct them with `ottla group reset`",
     );
     // A group may have moved to the target on purpose.
-    Ok(if error.code() == Some(ErrorCode::NonEmptyGroup) { note } else { note.unmirrored() })
+    Ok(if error.code() == Some(ErrorCode::NonEmptyGroup) {
+        note
+    } else {
+        note.unmirrored().lacking(Lack::Group(group.to_owned()))
+    })
 }
 
 fn place_of(position: &Position) -> TopicPartition {
@@ -316,7 +326,7 @@ async fn store_committed(
                 format!("group {group}"),
                 "some committed offsets were stored without their metadata, which is too long for the target",
                 "if the application needs it, raise offset.metadata.max.bytes on the target before the copy ends",
-            ));
+            ).lacking(Lack::Group(group.to_owned())));
         }
     }
     Ok(note)

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::access::{fingerprint, list_acls};
 use crate::error::Error;
-use crate::report::Note;
+use crate::report::{Lack, Note};
 
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
@@ -90,6 +90,7 @@ fn note_of_delay(subject: &str) -> Note {
         "the target still has them, because the source's brokers disagree or most of them do not respond";
     Note::new(subject, problem, "check the source; a mirror retries, and so does a repeated command")
         .of_access()
+        .lacking(Lack::Acls)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use super::brokers::{Brokers, KnownTopic, Side};
 use super::{fetch, settings};
 use crate::error::Error;
 use crate::model::{Setting, Topic};
-use crate::report::Note;
+use crate::report::{Lack, Note};
 
 /// Of the ids that a note names.
 const NAMED_MAX: usize = 20;
@@ -48,18 +48,22 @@ impl StoredSchemas {
         Ok(Self { registry, handling: Handling::Merged(topic) })
     }
 
-    /// A target that refuses, as for lack of permissions, only causes a note.
+    /// A target that refuses, as for lack of permissions, does not stop the restore.
     pub(crate) async fn restore(&self, target: &Client, is_dry_run: bool) -> Result<Vec<Note>, Error> {
         match self.try_restore(target, is_dry_run).await {
-            Err(Error::Target(error)) if !error.is_retriable() => Ok(vec![Note::new(
-                SUBJECT,
-                format!(
-                    "their ids may be unknown on the target, or refer to other schemas, since {TOPIC} cannot be used: {error}"
-                ),
-                format!(
-                    "run the command again as a user who may create, read and write {TOPIC}, before anything registers a schema"
-                ),
-            )]),
+            Err(Error::Target(error)) if !error.is_retriable() => {
+                let note = Note::new(
+                    SUBJECT,
+                    format!(
+                        "their ids may be unknown on the target, or refer to other schemas, since {TOPIC} cannot be used: {error}"
+                    ),
+                    format!(
+                        "run the command again as a user who may create, read and write {TOPIC}, before anything registers a schema"
+                    ),
+                );
+                let lack = matches!(self.handling, Handling::Merged(_)).then_some(Lack::Other);
+                Ok(vec![Note { lack, ..note }])
+            }
             done => done,
         }
     }
@@ -99,8 +103,8 @@ impl StoredSchemas {
                     "the target has other schemas under the ids {}, so restored records with these ids decode wrongly there",
                     named(&conflicting)
                 ),
-                "restore to a cluster in which no other schema is registered",
-            ));
+                "restore to a cluster in which no other schema is registered; if the records have no schema ids, use --exclude-topic _schemas",
+            ).lacking(Lack::Other));
         }
         let advice = match self.handling {
             Handling::Copied => return Ok(notes),

@@ -15,11 +15,11 @@ use ottla_protocol::phrases::CLEANUP_POLICY;
 use super::catalog::REQUESTS_MAX;
 use super::copies::{self, Action};
 use super::durability;
-use super::target::Target;
+use super::target::{Claim, STATUS_LEVEL, Target};
 use crate::SCHEMAS_TOPIC;
 use crate::error::Error;
 use crate::model::{Setting, TIERING, Topic};
-use crate::report::Note;
+use crate::report::{Lack, Note};
 
 type Settings = BTreeMap<String, Setting>;
 type Pairs = Vec<(String, String)>;
@@ -118,7 +118,7 @@ pub(super) async fn create(client: &Client, topics: &[&Topic]) -> Result<(), Err
             let mut new_topic = plan.new_topic(&own);
             // With the default, it also gains replicas when brokers join, as the target's own topics do.
             if !plan.topic.is_below_default
-                && durability::target_default(client, &plan.topic.name).await?
+                && durability::default_topic(client, &plan.topic.name).await?.map(|it| it.replication_factor)
                     >= Some(plan.replication_factor)
             {
                 new_topic = new_topic.replication_factor(-1);
@@ -133,17 +133,22 @@ pub(super) async fn create(client: &Client, topics: &[&Topic]) -> Result<(), Err
 /// Gives topics that are closed the partitions, settings and replicas of the source.
 pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note>, Error> {
     let (client, admin) = (target.client(), target.client().admin());
-    // The usual requests come first, since they check the permissions, and work at every `ottla.version`.
-    let insist = async |result: Result<(), sdk::Error>, name: &str, partitions, changes: &[ConfigChange]| {
-        let claim = target.claim_of(name).filter(|_| result.as_ref().is_err_and(is_mirrored));
-        let Some(claim) = claim else { return result };
-        let wanted = WantedCopy {
-            partitions,
-            settings: changes.iter().map(wanted_setting).collect(),
-            ..claim.wanted()
-        };
+    // The controller refuses the usual requests for some changes of a mirrored topic. A mirror does not try them, since they would
+    // be listed among its errors.
+    let is_mirror = target.holder > 0 && target.has_level(STATUS_LEVEL).await?;
+    let configure = async |claim: Claim, partitions, changes: &[ConfigChange]| {
+        let settings = changes.iter().map(wanted_setting).collect();
+        let wanted = WantedCopy { partitions, settings, ..claim.wanted() };
         copies::alter(client, Action::Configure, &[wanted]).await.map(drop)
     };
+    let insist =
+        async |result: Result<(), sdk::Error>, name: &str, partitions, changes: &[ConfigChange]| match target
+            .claim_of(name)
+            .filter(|_| result.as_ref().is_err_and(is_mirrored))
+        {
+            Some(claim) => configure(claim, partitions, changes).await,
+            None => result,
+        };
     let notes = for_each(client, topics, async |plan, mut present| {
         let Topic { name, partitions, .. } = plan.topic;
         // The broker that is asked may not know a new topic yet.
@@ -153,11 +158,16 @@ pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note
             code: ErrorCode::UnknownTopicOrPartition,
             message: None,
         };
+        let claim = target.claim_of(name).filter(|_| is_mirror);
         if client.topic(name).await?.partitions_count() < *partitions {
-            // The count may have been an old one.
-            let added =
-                unless(ErrorCode::InvalidPartitions, admin.create_partitions(name, *partitions).await);
-            insist(added, name, *partitions, &[]).await?;
+            if let Some(claim) = claim {
+                configure(claim, *partitions, &[]).await?;
+            } else {
+                // The count may have been an old one.
+                let added =
+                    unless(ErrorCode::InvalidPartitions, admin.create_partitions(name, *partitions).await);
+                insist(added, name, *partitions, &[]).await?;
+            }
         }
         while present.is_none() {
             attempts.pause(unknown()).await?;
@@ -166,6 +176,17 @@ pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note
         let mut present = present.unwrap_or_default();
         if target.is_min_insync_chosen {
             present.remove(MIN_INSYNC);
+        }
+        let (lacking, outdated) = (plan.lacking(&present), plan.outdated(&present));
+        if let Some(claim) = claim
+            && lacking.iter().map(|(key, _)| key).chain(&outdated).any(|key| is_guarded(key))
+        {
+            let sets = lacking.into_iter().map(|(key, value)| ConfigChange::Set(key, value));
+            let changes = Vec::from_iter(outdated.into_iter().map(ConfigChange::Reset).chain(sets));
+            // After a refusal, the requests below find the settings that the target takes.
+            if configure(claim, 0, &changes).await.is_ok() {
+                return Ok(Vec::new());
+            }
         }
         let (changes, notes) = plan.changes(&admin, &present).await?;
         if !changes.is_empty() {
@@ -454,11 +475,22 @@ impl<'a> Plan<'a> {
                     format!("{key}={value} is not copied: {why}"),
                     "check that nothing relies on it; `ottla config describe topic TOPIC --all` shows what is in effect",
                 );
-                notes.push(Note { rejected_setting: Some(key), ..note });
+                let lack = is_essential(&key).then(|| Lack::Topic(self.topic.name.clone()));
+                notes.push(Note { rejected_setting: Some(key), lack, ..note });
             }
         }
         Ok((accepted, notes))
     }
+}
+
+/// Without these settings, a copy would not keep the records that its source keeps.
+fn is_essential(key: &str) -> bool {
+    key == "cleanup.policy" || key.starts_with("retention.")
+}
+
+/// Whether the controller may refuse a change of this setting in a mirrored topic.
+fn is_guarded(key: &str) -> bool {
+    is_essential(key) || ["delete.retention.ms", "min.compaction.lag.ms", TIERING].contains(&key)
 }
 
 fn is_about_tiering(key: &str) -> bool {

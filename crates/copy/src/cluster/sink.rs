@@ -101,9 +101,10 @@ impl ClusterSink {
     pub(crate) async fn expect_offsets(
         &mut self,
         source: &dyn Source,
+        topics: &[Topic],
         selection: &Selection,
     ) -> Result<(), Error> {
-        self.pending = PendingOffsets::read(source, self.client(), selection).await?;
+        self.pending = PendingOffsets::read(source, topics, self.client(), selection).await?;
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use super::target::Target;
 use crate::error::Error;
 use crate::model::{Catalog, SourceRounds};
 use crate::options::Selection;
-use crate::report::Note;
+use crate::report::{Lack, Note};
 
 const SUBJECT: &str = "the source";
 
@@ -95,17 +95,18 @@ pub(super) async fn extend(
     kinds.extend(topics.iter().any(|it| it.may_lack_tombstones).then_some("missing tombstones"));
     if !kinds.is_empty() {
         let kinds = Vec::from_iter(kinds).join(", ");
-        catalog.notes.push(note(&format!("it is itself a standby, and has problems ({kinds})")).unmirrored());
+        catalog.notes.push(
+            note(&format!("it is itself a standby, and has problems ({kinds})"))
+                .unmirrored()
+                .lacking(Lack::Other),
+        );
     } else if topics.iter().any(|it| it.round_time_ms.is_some()) {
         catalog.notes.push(note("it is itself a standby, so it may lack the latest records of its primary"));
     }
-    let incomplete =
-        Vec::from_iter(topics.iter().filter(|it| it.round_time_ms.is_none()).map(|it| it.name.as_str()));
-    if !incomplete.is_empty() {
-        let names = incomplete.join(", ");
-        catalog.notes.push(note(&format!(
-            "its copies of these topics may lack any number of records and committed offsets: {names}"
-        )));
+    for ClosedTopic { name, .. } in topics.iter().filter(|it| it.round_time_ms.is_none()) {
+        let problem =
+            format!("its copy of topic {name} may lack any number of records and committed offsets");
+        catalog.notes.push(note(&problem).lacking(Lack::Topic(name.clone())));
     }
     let primaries: BTreeSet<&str> =
         topics.iter().filter_map(|it| Some(it.origin.as_ref()?.rsplit_once('/')?.0)).collect();

@@ -17,7 +17,7 @@ use crate::ends::{Held, Sink};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Cut, Position, Topic};
 use crate::options::{Mode, Options};
-use crate::report::{Note, Stage};
+use crate::report::{Lack, Note, Stage};
 
 /// How often a cut is chosen, while the source gets new partitions or, for `Finish`, new records.
 const CUTS_MAX: usize = 4;
@@ -47,7 +47,7 @@ pub(super) async fn rehearse(link: &Link<'_>, ledger: &Ledger) -> Result<usize, 
 
 /// Fails if the topics that are still to be copied are written on the source. It takes over nothing, so that a run that follows them
 /// goes on.
-pub(super) async fn check_quiet(link: &Link<'_>) -> Result<(), Error> {
+pub(super) async fn check_quiet(link: &Link<'_>, mode: Mode) -> Result<(), Error> {
     let catalog = link.source.catalog().await?;
     let (held, _) = link.sink.inspect(&catalog).await?;
     let uncut = catalog.topics.into_iter().zip(held).filter(|(_, held)| matches!(held, Held::Part(_)));
@@ -66,10 +66,12 @@ pub(super) async fn check_quiet(link: &Link<'_>) -> Result<(), Error> {
         }
         bounds = later;
     }
-    Err(still_written(
-        moved,
-        "nothing was changed, and a running --follow continues: stop the producers and run the command again",
-    ))
+    let outcome = if mode == Mode::Finish {
+        "nothing was changed, and a running --follow continues: stop the producers and run the command again"
+    } else {
+        "nothing was changed: stop the producers first, or copy with --follow, stop them, and end with --finish"
+    };
+    Err(still_written(moved, outcome))
 }
 
 /// Returns the number of groups.
@@ -106,6 +108,7 @@ pub(super) async fn finish(
         let bounds = link.source.bounds(&topics).await?;
         notes.extend(topics.iter().filter_map(|topic| note_of_more(topic, &cuts, &bounds)));
     }
+    link.sink.keep_omissions(link.notes.all().into_iter().filter(|note| note.lack.is_some()).collect());
     link.sink.finish(&cuts).await?;
     link.notes.tell(notes);
     Ok(count_groups(&positions))
@@ -133,7 +136,7 @@ async fn reach_cut(
             return Ok((positions, cuts));
         }
         moved.clear();
-        if mode == Mode::Finish && !cuts.is_empty() {
+        if mode.needs_idle_source() && !cuts.is_empty() {
             sleep_until(chosen + QUIET_MIN).await;
             positions = ledger.positions(link).await?;
             let bounds = link.source.bounds(&ledger.copying).await?;
@@ -197,7 +200,7 @@ async fn copy_and_compare(
                 return Err(differs(link.sink, partition, &what));
             }
             // The comparison needs the outcome of every transaction. Markers beyond the cut make `Finish` choose another cut.
-            let is_deferred = ledger.mode == Mode::Finish && !cut.tail.is_empty();
+            let is_deferred = ledger.mode.needs_idle_source() && !cut.tail.is_empty();
             // What this run has copied, the sink has verified by checksums.
             let inherited_end = if options.is_quick || is_deferred { 0 } else { log.inherited_end.take() };
             for (from, until) in [(start, inherited_end), (inherited_end.max(start).max(end - 1), end)] {
@@ -252,5 +255,5 @@ fn note_of_more(topic: &Topic, cuts: &ByPartition<Cut>, bounds: &ByPartition<Bou
             partition.of(bounds).end
         ),
         "to get all records, delete the topic on the target, copy it with --follow, stop the producers, and end with --finish",
-    ))
+    ).lacking(Lack::Topic(topic.name.clone())))
 }

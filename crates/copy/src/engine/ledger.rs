@@ -15,7 +15,7 @@ use crate::ends::{Held, Promoted, Sink};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Standing, Tenure, Topic, now_ms};
 use crate::options::Mode;
-use crate::report::{Note, Summary, TopicSummary};
+use crate::report::{Lack, Note, Summary, TopicSummary};
 
 /// One partition of the sink.
 #[derive(Default)]
@@ -181,7 +181,8 @@ impl Ledger {
                 (Ok(_), _) => kept.extend(part.topics),
                 (Err(Error::Refused(why) | Error::Differs(why)), [topic]) => {
                     let advice = "the mirror would report this topic, and copy the others";
-                    link.notes.tell([Note::new(format!("topic {}", topic.name), why, advice)]);
+                    let note = Note::new(format!("topic {}", topic.name), why, advice);
+                    link.notes.tell([note.lacking(Lack::Topic(topic.name.clone()))]);
                 }
                 (Err(Error::Refused(_) | Error::Differs(_)), [_, _, ..]) => {
                     let (first, second) = topics.split_at(topics.len() / 2);
@@ -259,7 +260,7 @@ impl Ledger {
                         .find(|partition| end_of(*partition) != end_at(partition.index));
                     let other =
                         other.map(|partition| (partition, end_at(partition.index), end_of(partition)));
-                    let is_strict = self.mode == Mode::Once && !is_finishing;
+                    let is_strict = matches!(self.mode, Mode::Once | Mode::Whole) && !is_finishing;
                     link.notes.tell(check_opened(topic, *is_written, other, is_strict)?);
                     continue;
                 }
@@ -486,5 +487,5 @@ fn check_opened(
     if is_strict {
         return Err(Error::Refused(format!("topic {name}: {problem}: {advice}")));
     }
-    Ok(Some(Note::new(format!("topic {name}"), problem, advice)))
+    Ok(Some(Note::new(format!("topic {name}"), problem, advice).lacking(Lack::Topic(name.clone()))))
 }

@@ -70,8 +70,8 @@ pub(crate) async fn run(
     let link = Link::new(source, sink, options, observer);
     link.notes.needless.replace(sink.needless_note().await);
     let steps = async {
-        if mode == Mode::Finish && !options.is_dry_run {
-            finishing::check_quiet(&link).await?;
+        if mode.needs_idle_source() && !options.is_dry_run {
+            finishing::check_quiet(&link, mode).await?;
         }
         let (mut ledger, mut deleted_count) = (Ledger::new(mode, options.is_dry_run), 0);
         let groups = loop {
@@ -110,6 +110,6 @@ async fn copy_topics(
     match mode {
         _ if options.is_dry_run => finishing::rehearse(link, ledger).await,
         Mode::Follow => unreachable!("only the dry run of a mirror comes here"),
-        Mode::Once | Mode::Finish => finishing::finish(link, ledger, mode, options).await,
+        Mode::Once | Mode::Whole | Mode::Finish => finishing::finish(link, ledger, mode, options).await,
     }
 }

@@ -126,7 +126,6 @@ impl<S: Store> TieredSource<S> {
         catalog.notes.extend(limits(survey.has_transactions));
         catalog.notes.extend(stored.iter().flat_map(|stored| stored.notes(&names[&stored.topic.name])));
         let (cuts, salvages) = survey.finish(topics(), &names, OWNER, &mut catalog)?;
-        catalog.notes.extend(default_retention_note(&catalog.topics));
         catalog.standing.old_names = old_names(&names, selection);
         Ok(Self {
             shelf,
@@ -394,13 +393,4 @@ fn limits(has_transactions: bool) -> Vec<Note> {
         )
     }));
     notes
-}
-
-fn default_retention_note(topics: &[Topic]) -> Option<Note> {
-    let topic = topics.iter().find(|topic| !topic.settings.contains_key("retention.ms"))?;
-    Some(Note::new(
-        format!("topics without a retention.ms of their own, such as {}", topic.name),
-        "the old brokers' defaults are not known, and those of the target delete old records once a topic is open",
-        "to keep them, restore with --config retention.ms=-1",
-    ))
 }

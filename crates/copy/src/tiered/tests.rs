@@ -132,9 +132,7 @@ async fn offsets_gaps_and_starts_are_kept_and_the_notes_say_what_is_not() {
     let (stored, notes) = restored(&store, &Restore::default(), &options()).await.unwrap();
     let emptied = MemoryLog { start: 7, end: 7, ..MemoryLog::default() };
     assert_eq!(stored.logs["orders"], [gapped, MemoryLog::default(), emptied]);
-    for words in
-        ["not uploaded yet", "committed offsets, ACLs", "1 of its 3 partitions, such as 1", "retention.ms=-1"]
-    {
+    for words in ["not uploaded yet", "committed offsets, ACLs", "1 of its 3 partitions, such as 1"] {
         assert!(notes.contains(words), "{words}: {notes}");
     }
     assert!(!notes.contains("transaction"));

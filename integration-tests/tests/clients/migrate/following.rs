@@ -76,6 +76,9 @@ fn finishing_is_refused_while_the_source_is_written() {
         producer.send(BaseRecord::<(), _>::to("t").payload(&value)).expect("room in the queue");
         await_sent(&producer);
     });
+    writer.await_more(1);
+    assert_fails(&try_migrate(&source, &target, ""), 5, "still being written (t-0)");
+    assert!(topic_names(&target).is_empty());
     let follower = Running::start(&source, &target, "--follow");
     wait_until(WAIT_MAX, "the topic on the target", || (!topic_names(&target).is_empty()).then_some(()));
     writer.await_more(10);

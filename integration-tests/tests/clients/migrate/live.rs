@@ -1,7 +1,7 @@
-//! A plain run copies a source that is written meanwhile, and keeps the outcome of each transaction that crosses its end.
+//! A copy of a source that is written meanwhile keeps the outcome of each transaction that crosses its end.
 
 use ottla_integration_tests::cli::run_with;
-use ottla_integration_tests::{Broker, wait_until};
+use ottla_integration_tests::{Broker, wait_until, work_directory};
 use serde_json::Value;
 
 use super::logs::{assert_same, committed, logs};
@@ -35,7 +35,9 @@ fn transactions_over_several_partitions_come_out_whole() {
     let writers = [Writer::librdkafka(&source), Writer::sdk(&source)];
     for target in &targets {
         writers.iter().for_each(|writer| writer.await_more(4));
-        migrate(&source, target, "");
+        let place = tempfile::tempdir_in(work_directory()).expect("a directory");
+        ottla(&source, &format!("backup {}", place.path().display()));
+        ottla(target, &format!("restore {}", place.path().display()));
     }
     for writer in writers {
         writer.stop();
@@ -86,9 +88,10 @@ fn transactions_that_are_open_at_the_end_keep_their_outcomes() {
     await_markers(&source);
 
     assert_is_part_of(&source, &target);
-    let mut left = column(&committed(&target, "left"), "value");
-    left.retain(|value| value != "after the end");
-    assert_eq!(left, ["begun", "behind", "continued"]);
+    assert_eq!(
+        column(&committed(&target, "left"), "value"),
+        ["begun", "behind", "after the end", "continued"]
+    );
     assert_eq!(column(&committed(&target, "right"), "value"), ["elsewhere"]);
 }
 

@@ -31,7 +31,7 @@ fn a_topic_with_other_records_is_refused_before_anything_is_changed() {
     {
         assert_fails(&try_migrate(&source, &target, options), 5, "taken");
     }
-    assert!(migrate(&source, &target, "--follow --dry-run").has_note("topic taken"));
+    assert_fails(&try_migrate(&source, &target, "--follow --dry-run"), 1, "incomplete: topic taken");
     assert_eq!(topic_names(&target), ["taken"]);
     produce(&target, "taken", "still open\n");
     assert_eq!(column(&committed(&target, "taken"), "value"), ["own", "still open"]);
@@ -52,7 +52,6 @@ fn a_group_pattern_without_a_match_opens_nothing_and_flink_is_told_of_transactio
     produce(&source, "t --transaction", "3\n");
     let report = migrate(&source, &target, "--group billing-.*");
     report.assert_note("execution.state-recovery.ignore-unclaimed-state=true");
-    report.assert_note("behind a transaction's output");
     assert_eq!(positions(&target, "billing-eu"), [1]);
 }
 
@@ -91,7 +90,8 @@ fn a_dry_run_changes_nothing_and_patterns_choose() {
     assert_eq!(json!([positions(&target, "billing"), positions(&target, "other")]), json!([[2], []]));
     assert_eq!(ottla(&target, "quota list"), NONE);
 
-    let rest = migrate(&source, &target, "").of_kind("topic");
+    assert_fails(&try_migrate(&source, &target, "--dry-run"), 1, "group other: its offsets were not found");
+    let rest = migrate(&source, &target, "--group billing").of_kind("topic");
     let result = |topic: &str| rest.iter().find(|row| row["topic"] == topic).map(|row| row["result"].clone());
     assert_eq!(json!(["shop.orders", "shop.tmp"].map(result)), json!(["finished earlier", "copied"]));
     assert_eq!(positions(&target, "billing"), [2, 2]);

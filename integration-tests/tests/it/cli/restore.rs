@@ -2,6 +2,7 @@
 
 mod consumers;
 mod durability;
+mod omissions;
 
 use std::path::{Path, PathBuf};
 
@@ -106,7 +107,7 @@ fn schemas_come_back_from_the_bucket_and_other_ones_are_named() {
         assert!(!told(target, &["restore", &bucket], 0).contains("schemas"));
         assert_eq!(["int", "double", "long"].map(|kind| register(target, kind)), [3, 2, 1]);
     }
-    for (place, code) in [(&backups, 5), (&bucket, 0)] {
+    for (place, code) in [(&backups, 5), (&bucket, 1)] {
         assert!(told(&other, &["restore", place], code).contains("other schemas under the ids 1,"));
     }
     assert_eq!(["int", "bytes"].map(|kind| register(&other, kind)), [3, 1]);

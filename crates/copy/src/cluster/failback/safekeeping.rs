@@ -37,11 +37,11 @@ impl Safekeeping<'_> {
         let read = PositionReader::default().read(old, &Selection::default(), &topics).await;
         let (offsets, unread) = read.map_err(Error::of_target)?;
         let mut notes = Vec::from_iter(unread.into_iter().map(|note| {
-            Note::new(
-                format!("{} on the old primary", note.subject),
-                note.problem,
-                "the saved offsets may be incomplete",
-            )
+            let subject = format!("{} on the old primary", note.subject);
+            Note {
+                lack: note.lack,
+                ..Note::new(subject, note.problem, "the saved offsets may be incomplete")
+            }
         }));
         if !offsets.is_empty() {
             let json = serde_json::to_vec_pretty(&offsets).expect("texts and numbers can be encoded");

@@ -182,9 +182,7 @@ impl Standby for ClusterSink {
             return Err(Error::TakenOver(topic.name.clone()));
         }
         let notes = settings::align(&self.target, &[topic]).await?;
-        // Without these, the copy would not keep the records that its source keeps.
-        let is_essential = |key: &str| key == "cleanup.policy" || key.starts_with("retention.");
-        match notes.iter().find(|note| note.rejected_setting.as_deref().is_some_and(is_essential)) {
+        match notes.iter().find(|note| note.rejected_setting.is_some() && note.lack.is_some()) {
             Some(refused) => Err(Error::Refused(refused.problem.clone())),
             None => Ok(notes),
         }

@@ -5,13 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::{StreamExt, stream};
-use ottla_client_sdk::{self as sdk, Client, ErrorCode, internals};
+use ottla_client_sdk::{self as sdk, Client, internals};
 use tokio::time::Instant;
 
 use super::{ClusterSource, known};
-use crate::cluster::catalog::{self, REQUESTS_MAX};
-use crate::cluster::upstream;
+use crate::cluster::{catalog, settings, upstream};
 use crate::engine::mirror::ends::{Listing, Primary, Sight, Watched};
 use crate::error::Error;
 use crate::model::{Partition, SourceRounds, Topic};
@@ -115,22 +113,17 @@ impl Primary for ClusterSource<'_> {
             );
         }
 
-        let admin = self.brokers.client.admin();
         let missing =
             expected.iter().filter(|name| !topics.contains_key(*name) && !known.unlisted.contains_key(*name));
-        let answers =
-            stream::iter(missing).map(async |name| (name.clone(), admin.describe_topic(name).await));
-        let answers: Vec<_> = answers.buffer_unordered(REQUESTS_MAX).collect().await;
-        for (name, answer) in answers {
+        let missing = Vec::from_iter(missing.map(String::as_str));
+        // Unlike a request for metadata, this is no error for the broker if the topic does not exist.
+        let answers = settings::describe(&self.brokers.client, &missing).await.map_err(Error::Source)?;
+        for (name, answer) in missing.into_iter().zip(answers) {
             let why = match answer {
-                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
-                Err(error @ sdk::Error::Topic { .. }) => {
-                    Some(format!("it cannot be described on the source: {error}"))
-                }
-                Err(error) => return Err(Error::Source(error)),
-                Ok(_) => Some(CHANGING.to_owned()),
+                Ok(found) => found.map(|_| CHANGING.to_owned()),
+                Err(error) => Some(format!("it cannot be described on the source: {error}")),
             };
-            known.unlisted.insert(name, why);
+            known.unlisted.insert(name.to_owned(), why);
         }
         topics
             .extend(known.unlisted.iter().filter_map(|(name, why)| Some((name.clone(), Err(why.clone()?)))));

@@ -359,7 +359,9 @@ pub(super) async fn run<const IS_CONTINUED: bool>(
                 let following = Following { takes_over: true, ..Following::default() };
                 Box::pin(crate::engine::mirror::run(source, sink, following, options, heard)).await
             }
-            Mode::Once | Mode::Finish => crate::engine::run(source, sink, mode, options, heard).await,
+            Mode::Once | Mode::Whole | Mode::Finish => {
+                crate::engine::run(source, sink, mode, options, heard).await
+            }
         }
     };
     timeout(Duration::from_secs(600), run).await.expect("the run ends")

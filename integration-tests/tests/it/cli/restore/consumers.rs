@@ -104,7 +104,7 @@ fn groups_that_use_a_recreated_topic_are_named() {
     let _records = lines_of(consumer.stdout.take());
     await_stable_groups(&target, 1);
     for arguments in [&["restore", place, "--dry-run"][..], &["restore", place]] {
-        let notes = told(&target, arguments, 0);
+        let notes = told(&target, arguments, 1);
         for words in ["group classic: its consumers are", "group modern: it has committed", "set t-0 to 1"] {
             assert!(notes.contains(words) && !notes.contains("group queue"), "{notes}");
         }
@@ -120,7 +120,7 @@ fn groups_that_an_earlier_restore_left_out_are_named() {
     interrupt_restore(&target, place);
     let notes = told(&target, &["restore", place, "--group", "classic"], 0);
     assert!(notes.contains("groups that it does not select"), "{notes}");
-    let notes = told(&target, &["restore", place], 0);
+    let notes = told(&target, &["restore", place], 1);
     for words in ["group modern: its offsets were not found", "group queue: its offsets", "set t-0 to 1"] {
         assert!(notes.contains(words) && !notes.contains("group classic"), "{notes}");
     }
@@ -137,10 +137,9 @@ fn a_half_restored_topic_is_named_by_a_backup_and_refused_by_a_migration() {
     end_of(&mut restore);
     let refusal = told(&other, &["migrate", "--from", &target.bootstrap()], 5);
     assert!(refusal.contains("these topics are incomplete: t."), "{refusal}");
-    let is_named = || told(&target, &["backup", second], 0).contains("records and committed offsets: t");
-    assert!(is_named());
+    assert!(told(&target, &["backup", second], 1).contains("its copy of topic t may lack"));
     told(&target, &["restore", place], 0);
-    assert!(!is_named());
+    told(&target, &["backup", second], 0);
 }
 
 #[test]

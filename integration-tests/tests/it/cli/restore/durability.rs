@@ -58,7 +58,7 @@ fn a_restore_adds_replicas_and_names_topics_with_too_few() {
     for attempt in ["first", "repeated"] {
         let notes = told(&single, &["restore", place], 0);
         assert_eq!(notes.matches("reduced to 1 on the target: wide\n").count(), 1, "{attempt}: {notes}");
-        assert!(notes.contains("settings are not copied: min.insync.replicas=2"), "{notes}");
+        assert!(!notes.contains("settings are not copied"), "{notes}");
     }
 
     let of_single = work.path().join("single");
