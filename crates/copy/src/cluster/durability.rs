@@ -185,8 +185,9 @@ struct Layout {
 impl Layout {
     async fn read(client: &Client, topics: &[&Topic]) -> Result<Self, sdk::Error> {
         let admin = client.admin();
-        // A mirror aligns its topics one at a time, and must not list all for each.
+        // A mirror aligns its topics one at a time, and must not list all for each. A request for a missing topic would be an error.
         let listed = if let [topic] = topics
+            && internals::cached_topic(client, &topic.name).is_some()
             && let Ok(there) = admin.describe_topic(&topic.name).await
         {
             vec![there]

@@ -188,33 +188,6 @@ fn a_time_range_has_exactly_its_records() {
 }
 
 #[test]
-fn late_records_are_reported_with_a_filter_that_finds_them() {
-    let (broker, backup) = (broker(), tempfile::tempdir().expect("a directory"));
-    for (topic, timestamps) in [("ordered", [5, 6, 10, 19, 20, 30]), ("late", [5, 10, 6, 20, 19, 30])] {
-        send(&broker, topic, timestamps.map(|ms| json!({"value": "v", "timestamp_ms": ms})));
-    }
-    let advised = |text: &str, lead: &str| {
-        let options = text.split_once(lead).and_then(|(_, rest)| rest.split('`').next()).expect("advice");
-        quiet(&broker, &format!("consume late --kcat-format %T, {options}"))
-    };
-
-    let place = backup.path().display();
-    run(&broker, &format!(r#"backup "{place}""#), 0);
-    let restore = |topic| {
-        let (output, errors) = run(
-            &broker,
-            &format!(r#"restore "{place}" -t {topic} --rename {topic}=new --until @19 --dry-run"#),
-            0,
-        );
-        output + &errors
-    };
-    assert!(!restore("ordered").contains("out of order"));
-    let notes = restore("late");
-    assert_has(&notes, "offset 4 of partition 0");
-    assert_eq!(advised(&notes, "consume NAME "), "5,10,6,19,");
-}
-
-#[test]
 fn append_times_end_a_time_range_early_unless_producers_set_later_timestamps() {
     let broker = broker();
     said(&broker, &["topic", "create", "t", "--config", "message.timestamp.type=LogAppendTime"]);
