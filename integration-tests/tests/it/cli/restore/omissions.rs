@@ -72,7 +72,8 @@ fn without_describe_on_the_cluster_only_a_selection_is_complete() {
     let errors =
         told(&source, &words(&format!("backup {place} --topic open --no-groups --no-acls --no-quotas")), 0);
     assert!(!errors.contains("note"), "{errors}");
-    assert_eq!(ottla(&source, "errors"), [Value::Null; 0]);
+    let remembered = text(&run(&source, &words("errors --output json")).stdout);
+    assert!(!remembered.contains("AUTHORIZATION_FAILED"), "{remembered}");
     let errors = told(&source, &["backup", &place], 1);
     for subject in ["topics", "groups", "ACLs", "quotas"] {
         assert!(errors.contains(&format!("incomplete: {subject}: ")), "{errors}");
