@@ -77,7 +77,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Storage(storage::Bug::AbortForgotten), 8),
             (Cluster(cluster::Bug::TransactionsUnsynced), 19),
             (Cluster(cluster::Bug::GuardIgnoresMarker), 39),
-            (Cluster(cluster::Bug::MarkersBeforePrepare), 51),
+            (Cluster(cluster::Bug::MarkersBeforePrepare), 251),
             (Cluster(cluster::Bug::PrepareNotResumed), 0),
             (Cluster(cluster::Bug::FailedMarkerIgnored), 0),
             (Cluster(cluster::Bug::TimeoutNeverAborts), 4),
