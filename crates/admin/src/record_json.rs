@@ -389,7 +389,7 @@ pub fn parse_with(line: &[u8], decoded: &[Part]) -> Result<(ParsedRecord, bool),
 /// Explains the line with which an incomplete export ends.
 fn omission_in(line: &[u8]) -> Option<String> {
     let line: Value = serde_json::from_slice(line).ok()?;
-    let text = line["text"].as_str().filter(|_| line["kind"] == "omission")?;
+    let text = line["text"].as_str().filter(|_| line["kind"] == "incomplete")?;
     Some(format!(
         "the export is incomplete ({text}): repeat it, or remove this line to load the records that it has"
     ))
@@ -437,7 +437,7 @@ mod tests {
             (&b"{\"vlaue\":\"v\"}"[..], "unknown field `vlaue`"),
             (b"{\"key\":5}", "text, or {\"base64\""),
             (b"{\"key\":{\"base64\":\"?\"}}", "Invalid symbol"),
-            (br#"{"kind":"omission","text":"t-0 is offline"}"#, "the export is incomplete (t-0 is offline)"),
+            (br#"{"kind":"incomplete","text":"t-0 is offline"}"#, "the export is incomplete (t-0 is offline)"),
             (b"v", "not a record: expected"),
             (b"[]", "not a record: expected"),
             (b" [0]", "not a record: expected"),

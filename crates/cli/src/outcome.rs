@@ -10,7 +10,7 @@ use crate::options::{Color, OutputFormat};
 use crate::output::{OfKind, OutputWriter, remark};
 
 /// The `kind` of the JSON objects that say what a result lacks.
-pub const OMISSION_KIND: &str = "incomplete";
+const OMISSION_KIND: &str = "incomplete";
 
 /// How many of the omissions the command's own JSON lists.
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
