@@ -70,7 +70,7 @@ fn check_name(what: &str, name: &str, for_all: &str) -> Result<(), String> {
 
 /// Refuses what cannot be seen in a list.
 pub(crate) fn check_characters(what: &str, name: &str) -> Result<(), String> {
-    let is_invisible = |sign: char| sign.is_control() || matches!(sign, '\u{200b}' | '\u{feff}');
+    let is_invisible = |sign: char| matches!(sign, '\u{200b}' | '\u{feff}');
     if name.is_empty() {
         Err(format!("the {what} must not be empty"))
     } else if name.trim() != name || name.contains(is_invisible) {
