@@ -321,7 +321,7 @@ def an_export_is_whole_or_fails(visitor: Visitor) -> None:
     visitor.create_topic("clicks")
     producer = Producer({"bootstrap.servers": BROKER, "enable.idempotence": True})
     # Escapes make these values six times as large, so that the file exceeds one response.
-    values = [str(number) for number in range(10_001)] + [f"{number}{chr(1) * 100_000}" for number in range(32)]
+    values = [str(number) for number in range(10_001)] + [f"{number}{chr(1) * 100_000}=" for number in range(32)]
     for value in values:
         producer.produce("clicks", value)
     assert producer.flush(WAIT_S) == 0
@@ -331,7 +331,7 @@ def an_export_is_whole_or_fails(visitor: Visitor) -> None:
     expect(visitor.main).to_contain_text("Exported 10,033 records.")
     assert "without JavaScript" in visitor.fetch("records/export", 422, topic="clicks", format="jsonl")
     last = {"from": "offset", "at": str(len(values) - 1)}
-    assert "a cell is too long" in visitor.fetch("records/export", 422, topic="clicks", format="csv", **last)
+    assert "a cell was truncated" in visitor.fetch("records/export", 422, topic="clicks", format="csv", **last)
 
 
 def a_double_click_sends_one_record(visitor: Visitor) -> None:

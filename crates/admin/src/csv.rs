@@ -1,6 +1,7 @@
 //! CSV cells that are safe to open in a spreadsheet, for `ottla consume --csv` and the console's export.
 
 use crate::filter::Cell;
+use crate::omissions;
 
 /// Excel holds 32,767 units of UTF-16 in a cell. It puts the rest into another one, where it may begin like a formula.
 const CELL_UNITS_MAX: usize = 32_000;
@@ -9,15 +10,6 @@ const FORMULA_SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'
 
 /// Null is an empty cell, whereas an empty string has quotes.
 pub fn cell(cell: &Cell) -> String {
-    cell_with(cell, text_cell)
-}
-
-/// Like [`cell`], but text is never truncated, and keeps its control characters.
-pub fn whole_cell(cell: &Cell) -> String {
-    cell_with(cell, |text| quoted(text, true))
-}
-
-fn cell_with(cell: &Cell, text_cell: fn(&str) -> String) -> String {
     match cell {
         Cell::Null | Cell::Bool(_) => cell.text().to_owned(),
         Cell::Number(text) if text.ends_with(|last: char| last.is_ascii_digit()) => text.clone(),
@@ -26,27 +18,17 @@ fn cell_with(cell: &Cell, text_cell: fn(&str) -> String) -> String {
     }
 }
 
-/// Whether [`cell`] loses content, by truncating it or by replacing control characters.
-pub fn is_altered(cell: &Cell) -> bool {
-    let text = cell.text();
-    // Apostrophes can at most double the length.
-    text.len() > CELL_UNITS_MAX / 2 && text_cell(text).ends_with(CUT_ENDING)
-        || text.contains(|sign: char| sign.is_control() && !matches!(sign, '\t' | '\r' | '\n'))
-}
-
 /// Quoted as in RFC 4180. An apostrophe keeps a spreadsheet from running what begins like a formula.
 ///
 /// Where lists are separated by semicolons or tabs, the quotes mean nothing, and a cell also begins after these and after a line break.
+///
+/// A text that could overflow into a formula is truncated, which is an omission.
 pub fn text_cell(text: &str) -> String {
-    quoted(text, false)
-}
-
-fn quoted(text: &str, is_whole: bool) -> String {
     let is_blank = |sign: char| sign.is_whitespace() || sign.is_control();
     let is_formula =
         text.starts_with(['\t', '\r', '\n']) || text.trim_start_matches(is_blank).starts_with(FORMULA_SIGNS);
     let (mut cell, mut units) = (String::from(if is_formula { "\"'" } else { "\"" }), 0);
-    let mut may_begin_cell = false;
+    let (mut may_begin_cell, mut fitting_bytes) = (false, 0);
     for sign in text.chars() {
         if may_begin_cell && FORMULA_SIGNS.contains(&sign) {
             cell.push('\'');
@@ -55,11 +37,17 @@ fn quoted(text: &str, is_whole: bool) -> String {
         may_begin_cell =
             matches!(sign, ';' | '\t' | '\r' | '\n') || (may_begin_cell && (sign == '"' || is_blank(sign)));
         units += sign.len_utf16();
+        if units <= CELL_UNITS_MAX {
+            fitting_bytes = cell.len();
+        } else if FORMULA_SIGNS.contains(&sign) {
+            omissions::report(
+                "a cell was truncated, because a spreadsheet could run its end as a formula: use JSON instead of CSV",
+            );
+            cell.truncate(fitting_bytes);
+            return cell + CUT_ENDING;
+        }
         match sign {
-            _ if !is_whole && units > CELL_UNITS_MAX => return cell + CUT_ENDING,
             '"' => cell.push_str("\"\""),
-            '\t' | '\r' | '\n' => cell.push(sign),
-            _ if !is_whole && sign.is_control() => cell.push(char::REPLACEMENT_CHARACTER),
             _ => cell.push(sign),
         }
     }
@@ -75,7 +63,7 @@ mod tests {
         for text in ["=1+1", "+1", "-1", "@SUM(A1)", "\t1", "\r1", " =1", "＝1"] {
             assert_eq!(cell(&Cell::Text(text.into())), format!("\"'{text}\""));
         }
-        assert_eq!(text_cell("a\",=1\n\0"), "\"a\"\",=1\n\u{fffd}\"");
+        assert_eq!(text_cell("a\",=1\n\0"), "\"a\"\",=1\n\0\"");
         assert_eq!(cell(&Cell::Json(r#"["a;=1"]"#.into())), r#""[""a;'=1""]""#);
     }
 
@@ -103,17 +91,12 @@ mod tests {
         assert_eq!(cells.each_ref().map(cell), ["", "\"\"", "-1.50", "\"'-inf\""]);
     }
 
-    #[test]
-    fn a_whole_cell_loses_nothing() {
+    #[tokio::test]
+    async fn a_long_cell_is_whole_unless_it_could_overflow_into_a_formula() {
         let text = format!("\0={}", "a".repeat(40_000));
-        assert_eq!(whole_cell(&Cell::Text(text.clone())), format!("\"'{text}\""));
-    }
-
-    #[test]
-    fn lost_content_is_detected() {
-        let long = text_cell(&"😀".repeat(20_000));
-        assert!(long.encode_utf16().count() < 32_767 && long.ends_with("(cut)\""));
-        let texts = ["a".repeat(32_000), "a".repeat(32_001), ";=".repeat(12_000), "=\n".into(), "\0".into()];
-        assert_eq!(texts.map(|text| is_altered(&Cell::Text(text))), [false, true, true, false, true]);
+        let (whole, omissions) = omissions::collect(async { text_cell(&text) }).await;
+        assert_eq!((whole, omissions.is_empty()), (format!("\"'{text}\""), true));
+        let (cut, omissions) = omissions::collect(async { text_cell(&("😀".repeat(20_000) + ",=1")) }).await;
+        assert!(cut.encode_utf16().count() < 32_767 && cut.ends_with("😀… (cut)\"") && !omissions.is_empty());
     }
 }

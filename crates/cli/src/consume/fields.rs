@@ -55,7 +55,7 @@ impl FieldWriter {
 }
 
 fn write_row(cells: &[Cell], out: &mut RecordOutput<'_>) -> io::Result<()> {
-    let row = cells.iter().map(csv::whole_cell).collect::<Vec<_>>().join(",");
+    let row = cells.iter().map(csv::cell).collect::<Vec<_>>().join(",");
     // CSV readers skip empty lines.
     out.data(if row.is_empty() { b"\"\"" } else { row.as_bytes() })?;
     out.raw(b"\n")

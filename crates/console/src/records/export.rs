@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use ottla_admin::csv;
-use ottla_admin::filter::{Cell, Path};
+use ottla_admin::csv::{self, text_cell};
+use ottla_admin::filter::Path;
 use ottla_admin::omissions;
 use ottla_admin::record_json::JsonRecord;
 use ottla_admin::schemas::Part;
@@ -163,25 +163,12 @@ fn csv_line(row: &Row<(ConsumerRecord, Match)>) -> String {
         if fields.is_empty() {
             cell(value)
         } else {
-            fields.iter().map(whole_cell).collect::<Vec<_>>().join(",")
+            fields.iter().map(csv::cell).collect::<Vec<_>>().join(",")
         },
         if headers.is_empty() { headers } else { text_cell(&headers) },
         row.standing.map_or("", Standing::word).to_owned(),
     ];
     cells.join(",") + "\r\n"
-}
-
-fn whole_cell(cell: &Cell) -> String {
-    if csv::is_altered(cell) {
-        omissions::report(
-            "a cell is too long for a spreadsheet, or has control characters; export JSON lines instead",
-        );
-    }
-    csv::cell(cell)
-}
-
-fn text_cell(text: &str) -> String {
-    whole_cell(&Cell::Text(text.to_owned()))
 }
 
 /// Nothing for null, which an empty text differs from by its quotes.
@@ -212,14 +199,6 @@ mod tests {
             assert_eq!(payload_cell(Some(text.as_bytes()), View::Auto), format!("\"'{text}\""));
         }
         assert_eq!(payload_cell(Some(&f32::NEG_INFINITY.to_be_bytes()), View::Float), "\"'-inf\"");
-    }
-
-    #[tokio::test]
-    async fn a_cell_that_loses_content_is_an_omission() {
-        for (text, is_whole) in [("a".repeat(32_000), true), ("😀".repeat(20_000), false)] {
-            let (_, omissions) = omissions::collect(async { text_cell(&text) }).await;
-            assert_eq!(omissions.is_empty(), is_whole);
-        }
     }
 
     #[test]
