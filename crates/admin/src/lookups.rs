@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::CollectMap as _;
-use ottla_client_sdk::{Admin, Error, ErrorCode, FoundOffset, Isolation, Position, Topic, TopicPartition};
+use ottla_client_sdk::{Admin, Error, FoundOffset, Isolation, Position, Topic, TopicPartition};
 use tokio::time::timeout;
 
 use crate::error::without_advice;
@@ -14,8 +14,6 @@ use crate::omissions;
 
 /// How long to wait for an answer that is not essential.
 pub const PATIENCE: Duration = Duration::from_secs(3);
-/// Up to this number, topics are described one by one. For more, one list of all topics costs less.
-const DESCRIBED_TOPICS_MAX: usize = 8;
 const LOOKUPS_AT_ONCE_MAX: usize = 32;
 const PARTITIONS_PER_LOOKUP_MAX: usize = 1000;
 
@@ -110,12 +108,9 @@ impl<'a> Lookups<'a> {
         let admin = self.admin;
         let mut names: Vec<&str> = places.iter().map(|place| place.topic.as_str()).collect();
         names.dedup();
-        let topics = if names.len() > DESCRIBED_TOPICS_MAX {
-            self.all("topics", vec![admin.list_topics()]).await?
-        } else {
-            let lookups = names.iter().map(|name| visible_topic(admin, name)).collect();
-            self.all("topics", lookups).await?
-        };
+        // Asking for a hidden topic by name would be a denial.
+        let topics =
+            if names.is_empty() { Vec::new() } else { self.all("topics", vec![admin.list_topics()]).await? };
         Ok(topics
             .into_iter()
             .flatten()
@@ -185,15 +180,6 @@ impl<'a> Lookups<'a> {
         }
         self.gaps.extend(failure.map(|why| (what, why)));
         Ok(found)
-    }
-}
-
-/// The topic, unless it does not exist or may not be described.
-async fn visible_topic(admin: &Admin, name: &str) -> Result<Vec<Topic>, Error> {
-    let described = admin.describe_topic(name).await;
-    match described.as_ref().err().and_then(Error::code) {
-        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::TopicAuthorizationFailed) => Ok(Vec::new()),
-        _ => described.map(|topic| vec![topic]),
     }
 }
 

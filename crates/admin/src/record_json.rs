@@ -437,7 +437,10 @@ mod tests {
             (&b"{\"vlaue\":\"v\"}"[..], "unknown field `vlaue`"),
             (b"{\"key\":5}", "text, or {\"base64\""),
             (b"{\"key\":{\"base64\":\"?\"}}", "Invalid symbol"),
-            (br#"{"kind":"incomplete","text":"t-0 is offline"}"#, "the export is incomplete (t-0 is offline)"),
+            (
+                br#"{"kind":"incomplete","text":"t-0 is offline"}"#,
+                "the export is incomplete (t-0 is offline)",
+            ),
             (b"v", "not a record: expected"),
             (b"[]", "not a record: expected"),
             (b" [0]", "not a record: expected"),

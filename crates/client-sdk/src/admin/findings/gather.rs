@@ -296,7 +296,7 @@ impl Admin {
             .filter(|(_, log)| log.stable < log.end)
             .map(|(place, _)| place.clone())
             .collect();
-        if !held_back.is_empty() {
+        if !held_back.is_empty() && self.may_read_all(&held_back).await {
             evidence.open_transactions =
                 evidence.ask("the open transactions", self.open_transactions(&held_back)).await;
         }
@@ -304,6 +304,19 @@ impl Admin {
         if !committing.is_empty() && self.withholds_offsets(evidence).await {
             evidence.committing_transactions = committing;
         }
+    }
+
+    /// Describing producers requires the Read permission. Asking without it would be a denial.
+    async fn may_read_all(&self, places: &[TopicPartition]) -> bool {
+        let mut topics = Vec::from_iter(places.iter().map(|place| place.topic.as_str()));
+        topics.dedup();
+        for topic in topics {
+            let allowed = timeout(ANSWER_MAX, self.topic_authorized_operations(topic)).await;
+            if allowed.is_ok_and(|it| it.is_ok_and(|it| !it.contains(&crate::Operation::Read))) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Whether a member that asks for its offsets is told to wait for a transaction (KIP-447).
