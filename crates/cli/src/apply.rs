@@ -184,6 +184,8 @@ pub async fn export(args: ExportArgs, settings: &Settings, mut out: OutputWriter
         omissions::report(lack);
         session.out.raw(format!("# Incomplete: {}\n", ottla_protocol::text::printable(lack)).as_bytes())?;
     }
+    // The output is YAML, whatever the format.
+    crate::outcome::take_omissions();
     session.out.raw(exported.text.as_bytes())?;
     session.out.flush()?;
     Ok(ExitCode::SUCCESS)

@@ -205,6 +205,10 @@ pub async fn run(mut args: ConsumeArgs, session: &mut Session) -> Result<ExitCod
     let unavailable = printer.unavailable.take();
     // The notes also apply to the records that were printed before an error.
     let ended = printer.end(read.is_ok());
+    if args.csv {
+        // Lines of JSON would damage the file.
+        crate::outcome::take_omissions();
+    }
     let is_interrupted = read?;
     ended?;
     if let Some(unavailable) = unavailable {

@@ -9,10 +9,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
+use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::offset_spec::OffsetSpec;
+use ottla_admin::omissions;
 use ottla_client_sdk::{
-    Client, ConsumerOptions, Error, GroupConsumer, GroupHandle, GroupProtocol, Position, RebalanceListener,
-    StartAt, TopicPartition,
+    Admin, Client, ConsumerOptions, Error, GroupConsumer, GroupHandle, GroupProtocol, Isolation, Position,
+    RebalanceListener, StartAt, TopicPartition,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -48,6 +50,7 @@ pub(super) async fn run(
         // The group would silently wait for a missing topic.
         client.topic(topic).await?;
     }
+    report_deleted(&client.admin(), group, &args.topics).await;
     let (request_commit, commit_requests) = mpsc::channel(1);
     let is_assigned = Arc::new(AtomicBool::new(false));
     let listener = Listener { is_assigned: is_assigned.clone(), commit_requests: request_commit };
@@ -76,6 +79,25 @@ pub(super) async fn run(
     };
     member.close().await?;
     done
+}
+
+/// Reports the records that were deleted before the group had read them. The consumer skips them.
+async fn report_deleted(admin: &Admin, group: &str, topics: &[String]) {
+    // Joining the group has the better message for any error.
+    let Some(mut committed) = briefly(PATIENCE, admin.describe_committed_offsets(group)).await else {
+        return;
+    };
+    committed.retain(|place, _| topics.iter().any(|topic| topic == place.topic.as_str()));
+    let wanted = Vec::from_iter(committed.keys().map(|place| (place.clone(), Position::Beginning)));
+    let starts = briefly(PATIENCE, admin.find_offsets(&wanted, Isolation::Uncommitted)).await;
+    for (place, start) in starts.unwrap_or_default() {
+        let (first, last) = (committed[&place].offset, start.offset - 1);
+        if first <= last {
+            omissions::report(format!(
+                "{place}: offsets {first} to {last} were deleted before the group had read them"
+            ));
+        }
+    }
 }
 
 /// Notes whether the group has assigned partitions, even if there are none, and requests a commit before partitions are

@@ -5,7 +5,7 @@ use std::process::{Child, ChildStdout};
 use std::time::Instant;
 
 use ottla_integration_tests::cli::{
-    TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, said, said_with, spawn,
+    TIMEOUT, end_of, errors_of, interrupt, lines_of, quick_groups, rows, run, said, said_with, spawn, text,
 };
 use ottla_integration_tests::{Broker, repeat_until};
 use ottla_test_support::InTime as _;
@@ -39,6 +39,18 @@ fn ten_jobs() -> Broker {
     let settings = ["share.auto.offset.reset=earliest", "ottla.share.retry.backoff.ms=0"];
     said(&broker, &[&["config", "set", "group", "queue"][..], &settings].concat());
     broker
+}
+
+#[test]
+fn a_group_that_has_missed_deleted_records_reports_them_once() {
+    let broker = ten_jobs();
+    said(&broker, &["consume", "t", "--group", "g", "--count", "2"]);
+    said(&broker, &["topic", "purge", "t", "--before", "5"]);
+    let read = || run(&broker, &["consume", "t", "--group", "g", "--count", "1"]);
+    let first = read();
+    assert_eq!(first.status.code(), Some(1));
+    assert!(text(&first.stderr).contains("t-0: offsets 2 to 4 were deleted"), "{first:?}");
+    assert_eq!(read().status.code(), Some(0));
 }
 
 #[test]
