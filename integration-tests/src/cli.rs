@@ -134,6 +134,16 @@ pub fn rows(asked: &impl ClusterAddress, arguments: &[&str]) -> Vec<Value> {
     said(asked, &with_json).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
+/// The rows of a result that may be incomplete, without those that say so.
+pub fn partial_rows(asked: &impl ClusterAddress, arguments: &[&str]) -> Vec<Value> {
+    let output = run(asked, &[arguments, &["--output", "json"]].concat());
+    let stdout = text(&output.stdout);
+    let all = stdout.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    let (omissions, rows): (Vec<_>, Vec<_>) = all.partition(|row| row["kind"] == "incomplete");
+    assert_eq!(output.status.code(), Some(i32::from(!omissions.is_empty())), "{output:?}");
+    rows
+}
+
 /// `ottla migrate --follow`, which is killed when this is dropped.
 pub struct Mirror(pub Child);
 

@@ -289,7 +289,8 @@ struct BrokerRow {
     broker: i32,
     address: String,
     rack: Option<String>,
-    is_controller: bool,
+    /// Null if the user may not see the quorum.
+    is_controller: Option<bool>,
     is_fenced: bool,
     is_cordoned: bool,
     is_degraded: bool,
@@ -305,6 +306,14 @@ async fn brokers(session: &mut Session) -> Result<()> {
     let conditions = brokers::conditions(&admin).await;
     let loads = brokers::loads(&admin.list_topics().await?, &[]);
     let controller = brokers::controller(&admin, &cluster, CONTROLLER_WAIT_MAX).await;
+    if controller.is_none() {
+        ottla_admin::omissions::report(
+            "no controller is available, so the listed brokers may be down: see `ottla health`",
+        );
+    }
+    // To other users, each broker names itself or a random broker as the controller.
+    let allowed = briefly(PATIENCE, admin.cluster_authorized_operations()).await;
+    let may_see_quorum = allowed.is_none_or(|it| it.contains(&ottla_client_sdk::Operation::Describe));
     let all = cluster.brokers.iter().chain(&offline).enumerate();
     let mut rows: Vec<BrokerRow> = all
         .map(|(index, broker)| {
@@ -314,7 +323,7 @@ async fn brokers(session: &mut Session) -> Result<()> {
                 broker: broker.id,
                 address: broker.address(),
                 rack: broker.rack.clone(),
-                is_controller: controller == Some(broker.id),
+                is_controller: may_see_quorum.then_some(controller == Some(broker.id)),
                 is_fenced: index >= cluster.brokers.len(),
                 is_cordoned: condition.is_some_and(|it| it.is_cordoned),
                 is_degraded: condition.is_some_and(|it| it.degradation.is_some()),
@@ -326,7 +335,8 @@ async fn brokers(session: &mut Session) -> Result<()> {
         .collect();
     rows.sort_by_key(|row| row.broker);
     let id = cluster.id.as_deref().unwrap_or("without an id");
-    session.out.line(&format!("cluster {id}, controller {}", name_of(controller)))?;
+    let controller = if may_see_quorum { name_of(controller) } else { "not visible to this user".to_owned() };
+    session.out.line(&format!("cluster {id}, controller {controller}"))?;
     let mut columns = vec![
         Column::new("broker", "BROKER"),
         Column::new("address", "ADDRESS"),

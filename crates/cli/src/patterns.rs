@@ -83,7 +83,8 @@ pub fn is_internal(topic: &Topic) -> bool {
 /// An invalid pattern; no topic matches; errors that keep brokers from answering.
 pub async fn topics(admin: &Admin, arguments: Vec<String>, is_regex: bool) -> Result<Vec<String>> {
     if !is_regex {
-        return Ok(arguments);
+        let mut seen = std::collections::BTreeSet::new();
+        return Ok(arguments.into_iter().filter(|name| seen.insert(name.clone())).collect());
     }
     let patterns = Patterns::parse(&arguments)?;
     let all = admin.list_topics().await?;

@@ -436,6 +436,12 @@ async fn describe_each(names: Vec<String>, is_regex: bool, session: &mut Session
             false => unless_quorum_is_lost(&admin, bounds(&admin, topic)).await.transpose()?,
         };
         is_quorum_lost = bounds.is_none();
+        if let count @ 1.. = topic.partitions.iter().filter(|it| it.leader.is_none()).count() {
+            let (partitions, name) = (ottla_protocol::text::counted(count, "partition"), &topic.name);
+            ottla_admin::omissions::report(format!(
+                "the offsets of topic {name} are unknown for {partitions} without a leader"
+            ));
+        }
         describe(topic, &bounds.unwrap_or_default(), &sizes, &remote, &closed, session).await?;
     }
     if is_quorum_lost {

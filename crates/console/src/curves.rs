@@ -187,15 +187,16 @@ pub(crate) mod tests {
         assert_eq!(curves.rate("", Measure::RecordsOut).points, [(0, 0.0), (60_000, 0.0), (66_000, 0.0)]);
     }
 
-    #[test]
-    fn the_note_says_since_when_and_what_is_missing() {
+    #[tokio::test]
+    async fn the_note_says_since_when_and_what_is_missing() {
         let topic = Subject::Topic("a".to_owned());
         let mut history = history(&[0, 3_600_000], &[(&topic, Measure::RecordsIn, &[1])]);
         assert!(Curves::of(&history, |_| true).note().0.contains("00:00:00 UTC"));
         history.series.get_mut(&topic).unwrap().since_ms = 1_800_000;
         history.silent_brokers = vec![2, 3];
-        let note = Curves::of(&history, |_| true).note().0;
-        assert!(note.contains("00:30:00 UTC") && note.contains("brokers 2, 3."), "{note}");
+        let (note, omissions) =
+            ottla_admin::omissions::collect(async { Curves::of(&history, |_| true).note().0 }).await;
+        assert!(note.contains("00:30:00 UTC") && omissions.texts()[0].contains("brokers 2, 3"), "{note}");
         assert!(!note.contains("a broker started"), "{note}");
         history.since_ms = 600_000;
         assert!(Curves::of(&history, |_| true).note().0.contains("Incomplete: a broker started"));

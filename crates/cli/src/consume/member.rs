@@ -63,7 +63,7 @@ pub(super) async fn run(
         options.protocol(protocol).commit_every(None).listener(listener).start()?;
     let mut unread = Unread::default();
     let read = read_as_member(&mut member, printer, &mut unread, commit_requests, &is_assigned).await;
-    let done = match read {
+    let done = match read.and_then(|is_interrupted| printer.check_search().map(|()| is_interrupted)) {
         Ok(is_interrupted) => (unread.commit(&member).await.map(|()| is_interrupted))
             .context("the final offset commit failed, so the last records will be read again"),
         Err(error) => {
@@ -196,6 +196,7 @@ async fn read_as_member(
                 return Ok(true);
             }
             Some(done) = commit_requests.recv() => {
+                printer.check_search()?;
                 unread.remove_read(printer.out.drain(is_finished).await?);
                 commit.set(unread.commit(member).fuse());
                 requester = Some(done);
@@ -211,6 +212,7 @@ async fn read_as_member(
                 }
             }
             _ = commit_again.tick(), if commit.is_terminated() => {
+                printer.check_search()?;
                 unread.remove_read(printer.out.read_bytes(is_finished)?);
                 commit.set(unread.commit(member).fuse());
             }

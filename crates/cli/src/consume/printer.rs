@@ -174,6 +174,19 @@ impl<'a> RecordPrinter<'a> {
         Ok(())
     }
 
+    /// Called before records are committed or accepted, after which a group would not get them again.
+    ///
+    /// # Errors
+    /// A path of a filter or of `--select` looks misspelled.
+    pub fn check_search(&self) -> Result<()> {
+        if (self.has_filter || self.fields.is_some()) && self.search.report().has_mistake {
+            anyhow::bail!(
+                "the group keeps these records, because the filter or --select looks mistaken: correct it"
+            );
+        }
+        Ok(())
+    }
+
     /// Called when no record has arrived for a moment; returns true if that has lasted long enough. Only counts once
     /// partitions are assigned.
     pub fn on_idle(&mut self, is_assigned: bool) -> Result<bool> {

@@ -88,8 +88,10 @@ pub(super) async fn ranges(
     let beginnings = admin.find_offsets(&at(Position::Beginning), isolation).await?;
     let ends = Ends::find(args, client, &beginnings).await?;
     check_offsets(from, to, args.follow, &ends)?;
-    if let Some(deleted) = from.deleted(beginnings.values().map(|found| found.offset)) {
-        omissions::report(format!("--from: {deleted}"));
+    for (option, spec) in [("--from", from), ("--to", to)] {
+        if let Some(deleted) = spec.deleted(beginnings.values().map(|found| found.offset)) {
+            omissions::report(format!("{option}: {deleted}"));
+        }
     }
     let firsts = match from {
         OffsetSpec::Time(ms) => admin.find_offsets(&at(Position::Timestamp(ms)), isolation).await?,

@@ -106,6 +106,7 @@ async fn write(
             printed.push_back((printer.out.written_bytes(), record));
             printed_at = Instant::now();
         }
+        printer.check_search()?;
         let is_interrupted = stop.as_mut().now_or_never().is_some();
         read_bytes = match is_interrupted {
             true => printer.out.drain(true).await?,

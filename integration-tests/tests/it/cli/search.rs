@@ -46,6 +46,20 @@ fn send(broker: &Broker, topic: &str, records: impl IntoIterator<Item = Value>) 
 }
 
 #[test]
+fn a_group_keeps_its_records_after_a_misspelled_path() {
+    let broker = BrokerOptions::default().set("group.initial.rebalance.delay.ms", 0).start();
+    send(&broker, "t", [json!({"value": {"total": 1}}), json!({"value": {"total": 2}})]);
+    run(&broker, "config set group queue share.auto.offset.reset=earliest", 0);
+    for group in ["--group readers", "--share queue"] {
+        let (_, errors) = run(&broker, &format!("consume t {group} --select totl --count 2"), 2);
+        assert_has(&errors, "the group keeps these records");
+        let output = quiet(&broker, &format!("consume t {group} --select total --count 2"));
+        assert_eq!(output.lines().count(), 2, "{group}");
+    }
+    assert_eq!(quiet(&broker, "consume t t").lines().count(), 2);
+}
+
+#[test]
 fn selected_fields_are_printed_as_json_or_csv() {
     let broker = broker();
     let values = [

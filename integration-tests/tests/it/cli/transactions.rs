@@ -5,8 +5,8 @@ use std::process::{Child, Output};
 
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::cli::{
-    ClusterAddress, TIMEOUT, end_of, errors_of, interrupt, lines_of, rows, run, run_with, said, said_with,
-    spawn, text,
+    ClusterAddress, TIMEOUT, end_of, errors_of, interrupt, lines_of, partial_rows, rows, run, run_with, said,
+    said_with, spawn, text,
 };
 use ottla_integration_tests::{Broker, BrokerOptions, Cluster, wait_until};
 use ottla_test_support::InTime as _;
@@ -271,7 +271,7 @@ fn a_transaction_whose_coordinator_is_offline_does_not_count_as_hanging() {
     let dead = usize::try_from(coordinator).expect("small") - 1;
     cluster.brokers[dead].kill();
     wait_until(TIMEOUT, "the coordinator to be missed", || {
-        let partitions = rows(&cluster, &["topic", "describe", "__transaction_state"]);
+        let partitions = partial_rows(&cluster, &["topic", "describe", "__transaction_state"]);
         partitions[0]["leader"].is_null().then_some(())
     });
     for command in [&["hanging", "t"][..], &["abort", "-t", "t", "-p", "0", "--start-offset", "0"]] {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_integration_tests::batch::Batch;
-use ottla_integration_tests::cli::{TIMEOUT, rows, run, said, said_with, text};
+use ottla_integration_tests::cli::{TIMEOUT, partial_rows, rows, run, said, said_with, text};
 use ottla_integration_tests::requests::{produce_request, records};
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Cluster, Node, wait_until};
@@ -71,7 +71,7 @@ fn the_command_reads_and_describes_a_topic_on_the_last_broker() {
     assert!(remarks.contains("records from offset 2 on may exist on other brokers"), "{remarks}");
     assert_eq!(said(&cluster, &["consume", "t", "--count", "1"]), "a\n");
     assert_eq!(said(&cluster, &["consume", "t", "--from", "-1", "--follow", "--count", "1"]), "b\n");
-    let described = &rows(&cluster, &["topic", "describe", "t"])[0];
+    let described = &partial_rows(&cluster, &["topic", "describe", "t"])[0];
     assert_eq!((&described["replicas"][0], &described["end"]), (&json!(leader), &json!(null)), "{described}");
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use ottla_integration_tests::cli::{TIMEOUT, rows, said, said_with};
+use ottla_integration_tests::cli::{TIMEOUT, partial_rows, said, said_with};
 use ottla_integration_tests::{Broker, Cluster, Node, wait_until, work_directory};
 
 const STALE: &str = "this log directory is an old copy";
@@ -38,7 +38,7 @@ fn the_last_in_sync_replica_does_not_lead_from_an_old_copy() {
     cluster.brokers[1..].iter_mut().for_each(Node::start);
     cluster.brokers.iter().for_each(Node::wait_in_sync);
     wait_until(TIMEOUT, "both records", || {
-        (rows(&cluster, &["topic", "describe", "t"])[0]["end"] == 2).then_some(())
+        (partial_rows(&cluster, &["topic", "describe", "t"])[0]["end"] == 2).then_some(())
     });
     assert_eq!(said(&cluster, &["consume", "t"]), "old\nnew\n");
 }
