@@ -82,7 +82,7 @@ fn damaged_and_incomplete_records_are_refused() {
 fn a_file_is_checked_before_its_first_record_is_sent() {
     let broker = Broker::start_default();
     run(&broker, "topic create t", "", 0);
-    let export = file("{\"value\":\"a\"}\n{\"kind\":\"omission\",\"text\":\"t-1 is offline\"}\n");
+    let export = file("{\"value\":\"a\"}\n{\"kind\":\"incomplete\",\"text\":\"t-1 is offline\"}\n");
     refused(
         &broker,
         &format!("t --json {}", export.path().display()),

@@ -79,8 +79,9 @@ impl Lake {
         assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
         text(&output.stdout)
             .lines()
-            .last()
-            .map_or(Value::Null, |line| serde_json::from_str(line).expect("JSON"))
+            .map(|line| serde_json::from_str::<Value>(line).expect("JSON"))
+            .rfind(|row| row["kind"] != "incomplete")
+            .unwrap_or_default()
     }
 
     /// Waits until these fields of a topic's status have the expected values.

@@ -89,8 +89,8 @@ fn commands_say_when_no_broker_can_confirm_its_metadata() {
     leave_only(&mut cluster, 3);
 
     for (arguments, code) in [
-        (&["topic", "list"][..], 0),
-        (&["quota", "list"], 0),
+        (&["topic", "list"][..], 1),
+        (&["quota", "list"], 1),
         (&["export", "--timeout", "2s"], 4),
         (&[&diff[..], &["--timeout", "2s"]].concat(), 4),
     ] {

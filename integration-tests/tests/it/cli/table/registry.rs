@@ -30,7 +30,7 @@ fn ids_in_headers_are_decoded_until_the_schema_is_deleted_permanently() {
     lake.table("sync t --once", 0);
     assert_eq!(fields(&lake.table("verify t", 1), "matched undecodable"), json!([1, 4]));
     assert_eq!(append(), json!([2, 2]));
-    assert_eq!(fields(&lake.table("verify t", 0), "matched undecodable"), json!([3, 4]));
+    assert_eq!(fields(&lake.table("verify t", 1), "matched undecodable"), json!([3, 4]));
 }
 
 #[test]
