@@ -20,7 +20,7 @@ use clap::Args;
 use ottla_admin::moves::{Throttle, parse_throttle};
 use ottla_admin::units;
 use ottla_client_sdk::Client;
-use ottla_copy::{Error, Options, Pattern, Selection};
+use ottla_copy::{Error, Options, Pattern, SCHEMAS_TOPIC, Selection};
 
 use crate::failure::{MISUSED, NOT_FOUND, REFUSED, UNHEALTHY, UNREACHABLE};
 use crate::output::remark;
@@ -67,6 +67,7 @@ impl CopyArgs {
         let wanted = Patterns::of_option("--topic", &self.topic)?;
         let excluded = Patterns::of_option("--exclude-topic", &self.exclude_topic)?;
         let groups = Patterns::of_option("--group", &self.group)?;
+        let skips_schemas = excluded.matches(SCHEMAS_TOPIC);
         let wants_all = self.topic.is_empty();
         let topics: Pattern =
             Box::new(move |name| (wants_all || wanted.matches(name)) && !excluded.matches(name));
@@ -86,6 +87,7 @@ impl CopyArgs {
             allows_wider_access: false,
             allows_expired: false,
             skips_quotas: self.no_quotas,
+            skips_schemas,
             skips_damage: false,
         };
         let rate = self.rate.and_then(|Throttle(rate)| NonZeroU64::new(rate?.unsigned_abs()));

@@ -50,8 +50,9 @@ pub(crate) enum Held {
     Part(Vec<Bounds>),
     /// An earlier run has chosen these cuts, and has copied all but their tails. Each partition continues at the end of its bounds.
     Cut(Vec<Bounds>, Vec<Cut>),
-    /// An earlier run has opened it with these ends. `is_written` if clients have written to it since.
-    Opened { ends: Vec<i64>, is_written: bool },
+    /// An earlier run has opened it with these ends. `is_written` if clients have written to it since. `starts` are its log start
+    /// offsets now.
+    Opened { starts: Vec<i64>, ends: Vec<i64>, is_written: bool },
 }
 
 /// Says that copies of a source were promoted, so that clients use the sink in its place.

@@ -62,6 +62,7 @@ pub use crate::cluster::failback::{
 pub use crate::cluster::promotion::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction, promote};
 pub use crate::cluster::resync::{ResyncedTopic, resync};
 use crate::cluster::schemas::{Handling, StoredSchemas};
+use crate::cluster::subjects::{self, TopicSchema};
 pub use crate::cluster::unserved::unserved;
 use crate::cluster::{ClusterSink, ClusterSource};
 use crate::ends::{Sink, Source};
@@ -93,6 +94,10 @@ pub fn migrate<'a>(
         } else {
             cluster::upstream::refuse_unfinished(source, &options.selection).await?;
         }
+        notes.extend(match subjects::of_source(source, &options.selection).await {
+            Ok(schemas) => subjects::compare(&schemas, target).await,
+            Err(note) => Some(note),
+        });
         notes.iter().for_each(|note| observer.note(note));
         let selection = &options.selection;
         let mut summary = if mode == Mode::Follow && !options.is_dry_run {
@@ -139,8 +144,12 @@ pub fn backup<'a>(
     observer: &'a dyn Observer,
 ) -> LocalBoxFuture<'a, Result<Summary, Error>> {
     Box::pin(async move {
-        let source = ClusterSource::new(source, &options.selection);
-        let sink = BackupSink::open(place, &source).await?;
+        let (client, source) = (source, ClusterSource::new(source, &options.selection));
+        let mut sink = BackupSink::open(place, &source).await?;
+        match subjects::of_source(client, &options.selection).await {
+            Ok(schemas) => sink.schemas = schemas,
+            Err(note) => observer.note(&note),
+        }
         let summary = engine::run(&source, &sink, Mode::Once, options, observer).await?;
         let missing = sink.missing.take();
         Ok(Summary { has_damage: summary.has_damage || !missing.is_empty(), missing, ..summary })
@@ -162,7 +171,8 @@ pub fn restore<'a>(
         let selection = &options.selection;
         if let Some(shelf) = tiered::find(place).await? {
             let source = TieredSource::open(shelf, restore, selection, observer).await?;
-            return restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await;
+            return restore_from(&source, source.schemas.as_ref(), &[], target, restore, options, observer)
+                .await;
         }
         if restore.before_claim.is_some() {
             return Err(Error::Refused(
@@ -170,13 +180,23 @@ pub fn restore<'a>(
             ));
         }
         let source = BackupSource::open(place, restore, selection, observer).await?;
-        restore_from(&source, source.schemas.as_ref(), target, restore, options, observer).await
+        restore_from(
+            &source,
+            source.schemas.as_ref(),
+            &source.topic_schemas,
+            target,
+            restore,
+            options,
+            observer,
+        )
+        .await
     })
 }
 
 async fn restore_from(
     source: &dyn Source,
     schemas: Option<&StoredSchemas>,
+    topic_schemas: &[TopicSchema],
     target: &Client,
     restore: &Restore,
     options: &Options,
@@ -201,8 +221,9 @@ async fn restore_from(
         }
         notes = schemas.restore(target, options.is_dry_run).await?;
         // The user has excluded the schemas.
-        notes.iter_mut().filter(|_| restore.skips_schemas).for_each(|note| note.lack = None);
+        notes.iter_mut().filter(|_| options.selection.skips_schemas).for_each(|note| note.lack = None);
     }
+    notes.extend(subjects::compare(topic_schemas, target).await);
     notes.extend(tiered::note_on_uploads(target, &catalog.topics).await);
     notes.iter().for_each(|note| observer.note(note));
     let mut summary =

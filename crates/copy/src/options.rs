@@ -28,6 +28,9 @@ pub struct Selection {
     /// Whether records are copied even if retention deletes them as soon as their topic is opened.
     pub allows_expired: bool,
     pub skips_quotas: bool,
+    /// Set if `_schemas` is excluded, rather than not selected. Schema ids are then not compared, and the schemas in tiered storage, which
+    /// come with any selection of topics, are left out.
+    pub skips_schemas: bool,
     /// Whether a backup or a restore leaves out what cannot be read, instead of failing.
     pub skips_damage: bool,
 }
@@ -97,6 +100,4 @@ pub struct Restore {
     pub renames: Vec<(String, String)>,
     /// Set on all restored topics, instead of what the backup has.
     pub settings: Vec<(String, String)>,
-    /// The schemas in tiered storage come with any selection of topics, unless this is set.
-    pub skips_schemas: bool,
 }

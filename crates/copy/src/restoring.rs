@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ottla_client_sdk::internals::CollectMap as _;
-use ottla_protocol::records::{BatchHeader, Batches};
+use ottla_protocol::records::{BatchHeader, Batches, TimestampType};
 use ottla_protocol::text::counted;
 use ottla_tier::Aborted;
 
@@ -276,7 +276,12 @@ fn emptied_note(
             cut.tail_end() <= cut.start || !cut.has(first)
         })
     };
-    let earliest_ms = emptied().map(|(_, first)| first.max_timestamp).min()?;
+    let first_ms = |batch: &BatchHeader| match batch.attributes.timestamp_type() {
+        TimestampType::LogAppendTime => batch.max_timestamp,
+        // After compaction, the base timestamp may be the later time at which tombstones expire.
+        TimestampType::CreateTime => batch.base_timestamp.min(batch.max_timestamp),
+    };
+    let earliest_ms = emptied().map(|(_, first)| first_ms(first)).min()?;
     let count = emptied().count();
     let named: Vec<String> = emptied().take(NAMED_MAX).map(|(index, _)| index.to_string()).collect();
     let (kind, otherwise) = match kind {

@@ -67,6 +67,8 @@ pub fn check(args: &CopyArgs, names: &Names, ending: Ending) -> Result<Vec<Note>
                 None => "a pattern has to match the whole name, as in 'orders.*'".to_owned(),
             };
             let problem = match missed {
+                // This also skips the comparison of schema ids, which needs no such topic in a backup.
+                _ if option == "--exclude-topic" && text == ottla_copy::SCHEMAS_TOPIC => continue,
                 _ if !all.iter().any(|name| pattern.matches(name)) => {
                     let problem = format!("no {kind} {} matches {text}", names.owner);
                     if stops {

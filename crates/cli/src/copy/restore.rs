@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use ottla_admin::{times, topic_settings};
 use ottla_client_sdk::{Client, Resource};
-use ottla_copy::{Condition, Error, Lack, Listed, Note, Place, Restore, SCHEMAS_TOPIC, Summary};
+use ottla_copy::{Condition, Error, Lack, Listed, Note, Place, Restore, Summary};
 
 use super::matching::{self, Ending, Names};
 use super::reporter::Reporter;
@@ -78,15 +78,12 @@ pub async fn run(args: RestoreArgs, settings: &Settings, out: &mut OutputWriter)
     options.selection.skips_damage = args.skip_damaged;
     options.selection.allows_wider_access = args.allow_wider_access;
     options.selection.allows_expired = args.allow_expired;
-    let skips_schemas =
-        Patterns::of_option("--exclude-topic", &args.copy.exclude_topic)?.matches(SCHEMAS_TOPIC);
     let restore = Restore {
         backup: args.backup,
         before_claim: args.before_claim,
         until_ms: args.until,
         renames: args.rename,
         settings: args.config,
-        skips_schemas,
     };
     let mut notes = Vec::new();
     if options.selection.topics.is_some() || options.selection.groups.is_some() {

@@ -10,6 +10,7 @@ use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
 use serde::{Deserialize, Serialize};
 
 use super::chunk::{Chunk, checksum};
+use crate::cluster::subjects::TopicSchema;
 use crate::model::{Cut, Partition, Position, Security, Topic};
 use crate::report::Note;
 
@@ -32,6 +33,9 @@ pub(super) struct Manifest {
     pub security: Option<Security>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<Vec<String>>,
+    /// The schemas of the topics, if `_schemas` is not among them. A restore only compares its target with these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schemas: Vec<TopicSchema>,
     /// What could not be read from the cluster.
     pub notes: Vec<Note>,
 }

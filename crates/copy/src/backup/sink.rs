@@ -15,6 +15,7 @@ use super::manifest::{Manifest, StoredAcl, StoredLog, StoredQuota, StoredTopic};
 use super::place::Place;
 use super::resume::Past;
 use super::{PARALLEL_MAX, failback};
+use crate::cluster::subjects::TopicSchema;
 use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
 use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Run, Topic, now_ms};
@@ -34,6 +35,8 @@ pub(crate) struct BackupSink<'a> {
     notes: RefCell<Vec<Note>>,
     /// Only for a failback: the manifest of its previous backup, or an empty one.
     earlier: Cell<Option<Manifest>>,
+    /// For the manifest.
+    pub schemas: Vec<TopicSchema>,
     /// What the finished backup lacks.
     pub missing: RefCell<Vec<Missing>>,
 }
@@ -61,6 +64,7 @@ impl<'a> BackupSink<'a> {
             positions: RefCell::default(),
             notes: RefCell::default(),
             earlier: Cell::default(),
+            schemas: Vec::new(),
             missing: RefCell::default(),
         })
     }
@@ -298,6 +302,7 @@ impl Sink for BackupSink<'_> {
             cluster_id: catalog.cluster_id,
             security: catalog.standing.security,
             users: catalog.standing.users,
+            schemas: self.schemas.clone(),
             notes: catalog.notes,
         };
         for (partition, log) in manifest.topics.iter().flat_map(StoredTopic::each_log) {

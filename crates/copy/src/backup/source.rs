@@ -16,6 +16,7 @@ use super::place::Place;
 use super::sink::within;
 use super::verify::read_all;
 use crate::cluster::schemas::{self, Handling, StoredSchemas};
+use crate::cluster::subjects::TopicSchema;
 use crate::cluster::{UNREAD_ACLS, acl_fingerprint};
 use crate::ends::Source;
 use crate::error::Error;
@@ -35,6 +36,8 @@ pub(crate) struct BackupSource {
     cuts: ByPartition<Cut>,
     salvages: ByPartition<Salvage>,
     pub schemas: Option<StoredSchemas>,
+    /// What a backup without `_schemas` knows of the schemas of these topics.
+    pub topic_schemas: Vec<TopicSchema>,
     positions: Vec<Position>,
     /// With their names in the backup.
     stored: BTreeMap<String, StoredTopic>,
@@ -114,6 +117,11 @@ impl BackupSource {
             catalog,
             salvages,
             schemas: registry.map(|registry| StoredSchemas { registry, handling }),
+            topic_schemas: manifest
+                .schemas
+                .into_iter()
+                .filter(|it| !selection.skips_schemas && names.contains_key(&it.topic))
+                .collect(),
             positions: positions.collect(),
             cuts: cuts.into_iter().map(|(old, cuts)| (names[&old].clone(), cuts)).collect_map(),
             stored: manifest

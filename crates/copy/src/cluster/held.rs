@@ -32,7 +32,8 @@ pub(super) fn held(topic: &Topic, copy: &DescribedCopy, mut bounds: Vec<Bounds>)
     if is_opened(copy) {
         let mark = |index: usize| copy.end_offsets.get(index).copied().unwrap_or(0);
         let is_written = bounds.iter().enumerate().any(|(index, bounds)| bounds.end > mark(index));
-        return Ok(Held::Opened { ends: (0..count).map(mark).collect(), is_written });
+        let starts = bounds.iter().map(|bounds| bounds.start).collect();
+        return Ok(Held::Opened { starts, ends: (0..count).map(mark).collect(), is_written });
     }
     if !copy.closed && bounds.iter().any(|bounds| bounds.end > 0) {
         return Err(has_other_records(name));
@@ -135,7 +136,13 @@ mod tests {
     #[test]
     fn a_write_to_any_partition_of_an_opened_topic_is_seen() {
         let opened = DescribedCopy { closed: false, end_offsets: vec![7], ..closed() };
-        assert_eq!(check(&opened, &[7]), Ok(Held::Opened { ends: vec![7, 0], is_written: false }));
-        assert_eq!(check(&opened, &[7, 0, 1]), Ok(Held::Opened { ends: vec![7, 0], is_written: true }));
+        assert_eq!(
+            check(&opened, &[7]),
+            Ok(Held::Opened { starts: vec![0], ends: vec![7, 0], is_written: false })
+        );
+        assert_eq!(
+            check(&opened, &[7, 0, 1]),
+            Ok(Held::Opened { starts: vec![0; 3], ends: vec![7, 0], is_written: true })
+        );
     }
 }

@@ -26,6 +26,7 @@ mod sink;
 mod skipping;
 mod source;
 mod standing;
+pub(crate) mod subjects;
 mod target;
 pub(crate) mod unserved;
 pub(crate) mod upstream;

@@ -96,16 +96,7 @@ impl StoredSchemas {
             ));
         }
         let Merge { conflicting, unknown, .. } = present.merge(&self.registry);
-        if !conflicting.is_empty() {
-            notes.push(Note::new(
-                SUBJECT,
-                format!(
-                    "the target has other schemas under the ids {}, so restored records with these ids decode wrongly there",
-                    named(&conflicting)
-                ),
-                "restore to a cluster in which no other schema is registered; if the records have no schema ids, use --exclude-topic _schemas",
-            ).lacking(Lack::Other));
-        }
+        notes.extend(note_of_conflicts(&conflicting));
         let advice = match self.handling {
             Handling::Copied => return Ok(notes),
             Handling::LeftOut => {
@@ -124,6 +115,16 @@ impl StoredSchemas {
         }
         Ok(notes)
     }
+}
+
+/// The omission for ids under which the target has other schemas than the source.
+pub(super) fn note_of_conflicts(ids: &[String]) -> Option<Note> {
+    let problem = format!(
+        "the target has other schemas under the ids {}, so copied records with these ids decode wrongly there",
+        named(ids)
+    );
+    let advice = "copy to a cluster in which no other schema is registered; if the records have no schema ids, use --exclude-topic _schemas";
+    (!ids.is_empty()).then(|| Note::new(SUBJECT, problem, advice).lacking(Lack::Other))
 }
 
 /// Takes batches of `_schemas`, and like a broker skips the records that it does not understand.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use tokio::time::Instant;
 
 use super::Link;
-use super::comparison::{Stretch, check_markers_remain, check_not_ahead, compare};
+use super::comparison::{Stretch, check_markers_remain, check_not_ahead, compare, missing_start};
 use super::meter::Work;
 use super::tombstones::note_old_end;
 use super::transfer::Job;
@@ -253,7 +253,7 @@ impl Ledger {
                     self.check_cut(topic, cuts, fixed.as_ref())?;
                     (logs, &cuts[..])
                 }
-                Held::Opened { ends, is_written } => {
+                Held::Opened { starts, ends, is_written } => {
                     let end_at = |index: i32| ends.get(index as usize).copied().unwrap_or(0);
                     let other = topic
                         .each_partition()
@@ -262,6 +262,9 @@ impl Ledger {
                         other.map(|partition| (partition, end_at(partition.index), end_of(partition)));
                     let is_strict = matches!(self.mode, Mode::Once | Mode::Whole) && !is_finishing;
                     link.notes.tell(check_opened(topic, *is_written, other, is_strict)?);
+                    if self.mode != Mode::Follow {
+                        link.notes.tell(note_of_deleted(link, topic, starts, ends, &bounds).await?);
+                    }
                     continue;
                 }
             };
@@ -488,4 +491,28 @@ fn check_opened(
         return Err(Error::Refused(format!("topic {name}: {problem}: {advice}")));
     }
     Ok(Some(Note::new(format!("topic {name}"), problem, advice).lacking(Lack::Topic(name.clone()))))
+}
+
+/// Reports unexpired records that the source has, and that were deleted from an opened copy, which has these `starts` now.
+async fn note_of_deleted(
+    link: &Link<'_>,
+    topic: &Topic,
+    starts: &[i64],
+    ends: &[i64],
+    source: &ByPartition<Bounds>,
+) -> Result<Option<Note>, Error> {
+    for (partition, (&start, &end)) in topic.each_partition().zip(starts.iter().zip(ends)) {
+        let (first, kept) = (partition.of(source).start, start.min(end));
+        if first < kept && missing_start(link, partition, first, kept).await?.is_some() {
+            let problem = format!(
+                "an earlier run has finished it, but its records have since been deleted on the target, such as offsets {first} to {} of {partition}",
+                kept - 1
+            );
+            let advice =
+                "to copy them again, delete the topic on the target first; otherwise exclude the topic";
+            let note = Note::new(format!("topic {}", topic.name), problem, advice);
+            return Ok(Some(note.lacking(Lack::Topic(topic.name.clone()))));
+        }
+    }
+    Ok(None)
 }

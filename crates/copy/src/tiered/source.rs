@@ -92,7 +92,7 @@ impl<S: Store> TieredSource<S> {
             };
             stored.push(Stored::read(&shelf, path, description, selection.skips_damage, &mut damage).await?);
         }
-        let mut schemas = read_schemas(&shelf, restore, &mut catalog.notes, &mut damage).await?;
+        let mut schemas = read_schemas(&shelf, selection, &mut catalog.notes, &mut damage).await?;
         let wants_schemas = schemas.is_some() && selection.has_topic(SCHEMAS_TOPIC);
         if stored.is_empty() && damage.is_empty() && !wants_schemas {
             let unnamed =
@@ -324,16 +324,16 @@ impl Stored {
 
 async fn read_schemas(
     shelf: &Shelf<impl Store>,
-    restore: &Restore,
+    selection: &Selection,
     notes: &mut Vec<Note>,
     damage: &mut Vec<String>,
 ) -> Result<Option<StoredSchemas>, Error> {
     let problem = match shelf.schemas().await {
-        Ok(schemas) if restore.skips_schemas => {
+        Ok(schemas) if selection.skips_schemas => {
             return Ok(Some(StoredSchemas { handling: Handling::LeftOut, ..schemas }));
         }
         Ok(schemas) => return Ok(Some(schemas)),
-        Err(_) if restore.skips_schemas => return Ok(None),
+        Err(_) if selection.skips_schemas => return Ok(None),
         Err(TierError::Missing(_)) => "this location has none".to_owned(),
         Err(error) => {
             let flaw = shelf.flaw(error)?;

@@ -198,6 +198,7 @@ impl<const IS_CONTINUED: bool> Sink for MemorySink<'_, IS_CONTINUED> {
             match (stored.opened.get(name), stored.cuts.get(name)) {
                 _ if IS_CONTINUED => Held::Part(bounds),
                 (Some(cuts), _) => Held::Opened {
+                    starts: bounds.iter().map(|bounds| bounds.start).collect(),
                     ends: cuts.iter().map(Cut::tail_end).collect(),
                     is_written: stored.written.contains(name),
                 },

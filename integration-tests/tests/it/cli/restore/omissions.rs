@@ -148,6 +148,9 @@ fn a_restore_has_exactly_the_records_up_to_its_time() {
     said_with(&broker, &["produce", "early"], b"new\n");
     assert_eq!(column(&broker, "consume early", "offset"), json!([0, 1, 2, 6, 7]));
 
+    let too_early = format!("restore {place} --rename t=empty --dry-run --until 2001-01-01");
+    assert_says(&broker, &too_early, 0, "begin at 2017-07-14T02:40:00.001Z");
+
     let later = format!("restore {place} --rename t=late --dry-run --until 2100-01-01");
     assert_says(&broker, &later, 1, "before the requested time");
     ottla(&broker, &format!("{later} --backup 1"));
@@ -174,5 +177,42 @@ fn healthy_copies_cause_no_errors() {
     ottla(&primary, &format!("migrate --from {} --failback {place} --finish --yes", standby.bootstrap()));
     for broker in [&primary, &standby] {
         assert_eq!(ottla(broker, "errors"), [Value::Null; 0]);
+    }
+}
+
+#[test]
+fn a_repeated_copy_reports_records_that_were_deleted_on_the_target() {
+    let (source, (_directory, place)) = (Broker::start_default(), location());
+    said_with(&source, &["produce", "t"], b"a\nb\nc\n");
+    ottla(&source, "topic purge t --before 1 --yes");
+    ottla(&source, &format!("backup {place}"));
+    for line in [format!("restore {place}"), format!("migrate --from {}", source.bootstrap())] {
+        let target = Broker::start_default();
+        ottla(&target, &line);
+        ottla(&target, &line);
+        ottla(&target, "topic purge t --yes");
+        assert_says(&target, &line, 1, "offsets 1 to 2 of t-0");
+        ottla(&target, "topic delete t --yes");
+        ottla(&target, &line);
+    }
+}
+
+#[test]
+fn copies_of_single_topics_report_conflicting_schema_ids() {
+    let start = || with_registry().start();
+    let (source, (_directory, place)) = (start(), location());
+    let register = |broker: &Broker, subject: &str, schema: &str| {
+        said_with(broker, &["schema", "register", subject, "-", "--type", "avro"], schema.as_bytes());
+    };
+    ottla(&source, "topic create t t-plain");
+    register(&source, "t-value", r#"{"type":"long"}"#);
+    ottla(&source, &format!("backup {place} --topic t.*"));
+    for line in [format!("restore {place}"), format!("migrate --from {}", source.bootstrap())] {
+        let target = start();
+        assert!(!told(&target, &words(&format!("{line} --topic t --dry-run")), 0).contains("schemas"));
+        register(&target, "other-value", r#"{"type":"string"}"#);
+        ottla(&target, &format!("{line} --topic t-plain"));
+        assert_says(&target, &format!("{line} --topic t"), 1, "other schemas under the ids 1,");
+        ottla(&target, &format!("{line} --topic t --exclude-topic _schemas"));
     }
 }
