@@ -40,7 +40,7 @@ use input::Input;
 use json::JsonReader;
 use lines::Lines;
 pub use partitioner::{PartitionerArg, configured_partitioner};
-pub use topic_settings::TopicSettings;
+pub use topic_settings::{TopicSettings, broker_settings};
 pub use transaction::{abort_cause, until_visible};
 
 /// Minimum size of the producer's buffer.

@@ -16,6 +16,7 @@ use ottla_client_sdk::{Client, Error, ErrorCode, Operation, Partitioner, Str};
 use ottla_protocol::text::counted;
 use tokio::sync::OnceCell;
 
+use super::topic_settings::default_partitions_count;
 use super::{CompressionArg, ProduceArgs, TopicSettings};
 use crate::failure::{NotFound, did_you_mean};
 use crate::output::remark;
@@ -36,6 +37,7 @@ pub struct Checks<'a> {
     was_missing: Option<bool>,
     /// Known once the topic exists.
     partitions_count: Option<i32>,
+    default_partitions_count: OnceCell<i32>,
     placement: OnceCell<Option<KeyPlacement>>,
     settings: OnceCell<Option<TopicSettings>>,
     is_denied: OnceCell<bool>,
@@ -53,6 +55,7 @@ impl<'a> Checks<'a> {
             was_missing: None,
             placement: OnceCell::new(),
             partitions_count: None,
+            default_partitions_count: OnceCell::new(),
             settings: OnceCell::new(),
             is_denied: OnceCell::new(),
             partitioners: vec![
@@ -83,6 +86,11 @@ impl<'a> Checks<'a> {
         {
             self.check_age(now_ms().saturating_sub(timestamp_ms)).await?;
         }
+        if let Some(partition @ 1..) = self.args.partition.or(record.partition)
+            && self.partitions_count.is_none()
+        {
+            self.check_new_topic_has(partition).await?;
+        }
         if let Some(partition) = record.partition {
             self.check_partition_exists(partition).await?;
         }
@@ -93,6 +101,18 @@ impl<'a> Checks<'a> {
         refresh(&self.client, &[Str::from(&self.args.topic)]).await?;
         self.partitions_count =
             cached_topic(&self.client, &self.args.topic).map(|topic| topic.partitions_count());
+        Ok(())
+    }
+
+    async fn check_new_topic_has(&self, partition: i32) -> Result<()> {
+        let load = async || default_partitions_count(&self.client.admin()).await;
+        let count = *self.default_partitions_count.get_or_init(load).await;
+        if partition >= count {
+            bail!(
+                "topic {} does not exist, and would be created without partition {partition}: create it with `ottla topic create` and enough --partitions, or use --partitioner to place records by their keys",
+                self.args.topic
+            );
+        }
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ottla_admin::lookups::briefly;
-use ottla_client_sdk::{Admin, Operation, Resource};
+use ottla_client_sdk::{Admin, ConfigEntry, Operation, Resource};
 
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
@@ -32,8 +32,7 @@ impl TopicSettings {
 
     /// The settings that a topic gets if a producer creates it.
     pub async fn of_new_topic(admin: &Admin) -> Option<TopicSettings> {
-        let broker = briefly(LOOKUP_MAX, admin.describe_cluster()).await?.brokers.first()?.id;
-        let entries = briefly(LOOKUP_MAX, admin.describe_configs(&Resource::Broker(broker))).await?;
+        let entries = broker_settings(admin).await?;
         let value = |key: &str| entries.iter().find(|entry| entry.key == key)?.value.as_deref();
         let retention_ms =
             [("ms", 1), ("minutes", 60_000), ("hours", 3_600_000)].into_iter().find_map(|(unit, ms)| {
@@ -56,4 +55,21 @@ impl TopicSettings {
             batch_bytes_max: bytes_max.and_then(|it| it.parse().ok()).unwrap_or(usize::MAX),
         }
     }
+}
+
+/// The number of partitions that a topic gets if a producer creates it. Kafka's default is assumed if the setting cannot be read.
+pub async fn default_partitions_count(admin: &Admin) -> i32 {
+    let entries = broker_settings(admin).await.unwrap_or_default();
+    let entry = entries.iter().find(|entry| entry.key == "num.partitions");
+    entry.and_then(|entry| entry.value.as_deref()?.parse().ok()).unwrap_or(1)
+}
+
+/// The settings of any broker; `None` if they cannot be read. They are not requested if that would be recorded as a denial.
+pub async fn broker_settings(admin: &Admin) -> Option<Vec<ConfigEntry>> {
+    let allowed = briefly(LOOKUP_MAX, admin.cluster_authorized_operations()).await;
+    if allowed.is_some_and(|allowed| !allowed.contains(&Operation::DescribeConfigs)) {
+        return None;
+    }
+    let broker = briefly(LOOKUP_MAX, admin.describe_cluster()).await?.brokers.first()?.id;
+    briefly(LOOKUP_MAX, admin.describe_configs(&Resource::Broker(broker))).await
 }

@@ -1,6 +1,6 @@
 //! Finds the duplicates that the progress of a replay cannot prevent. Certain ones are refused, and possible ones cause a warning.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::BuildHasher as _;
 
 use anyhow::{Result, ensure};
@@ -8,12 +8,13 @@ use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::replay_progress::{Checkpoints, group_id, has_same_source};
 use ottla_admin::times::now_ms;
 use ottla_admin::units::duration_text;
-use ottla_client_sdk::{Admin, ConfigEntry, Resource, Topic, TopicPartition};
+use ottla_client_sdk::{Admin, ConfigEntry, Error, Isolation, Position, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 
 use super::route::Outgoing;
 use super::{ReplayArgs, checkpoint};
 use crate::output::remark;
+use crate::produce::broker_settings;
 
 /// Maximum number of original offsets that are remembered.
 const ORIGINALS_MAX: usize = 1_000_000;
@@ -46,12 +47,18 @@ impl Duplicates {
         let mut duplicates = Duplicates::default();
         let unfiltered = group_id(source, args.into.as_deref(), "");
         let others = tokio::time::timeout(PATIENCE, other_progress(admin, group)).await.ok().flatten();
-        for (id, progress) in others.unwrap_or_default() {
+        let mut others = others.unwrap_or_default();
+        if let Some(into) = args.into.as_deref().filter(|_| !others.is_empty()) {
+            let filter = args.filters.filter().canonical();
+            // After a failure, the remaining replays count as possible sources of duplicates.
+            briefly(PATIENCE, retain_same_destination(admin, source, (into, &filter), &mut others)).await;
+        }
+        for (id, progress) in others {
             let all = if id == unfiltered { &mut duplicates.unfiltered } else { &mut duplicates.others };
             progress.into_iter().for_each(|(place, done)| all.entry(place).or_default().merge(done));
         }
         if !has_progress {
-            duplicates.retention_ms = broker_settings(admin, source).await.and_then(|it| retention_ms(&it));
+            duplicates.retention_ms = broker_settings(admin).await.and_then(|it| retention_ms(&it));
         }
         duplicates
     }
@@ -97,8 +104,8 @@ impl Duplicates {
         }
         if self.overlapping_records > 0 {
             remark(&format!(
-                "warning: {} may already have been sent by a replay of this source with other filters or another \
-                 --into, which has its own progress",
+                "warning: {} may already have been sent by a replay of this source with other options, \
+                 which has its own progress",
                 counted(self.overlapping_records, "record")
             ));
         }
@@ -117,9 +124,28 @@ async fn other_progress(admin: &Admin, group: &str) -> Option<Vec<(String, Check
     Some(all)
 }
 
-async fn broker_settings(admin: &Admin, source: &Topic) -> Option<Vec<ConfigEntry>> {
-    let broker = source.partitions.iter().find_map(|partition| partition.leader)?;
-    briefly(PATIENCE, admin.describe_configs(&Resource::Broker(broker))).await
+/// Removes the replays that cannot have written to `into`. A group's id is a hash of its destination and filters, so the destination is
+/// only recognized if the replay has no filters, or those of this one.
+async fn retain_same_destination(
+    admin: &Admin,
+    source: &Topic,
+    (into, filter): (&str, &str),
+    others: &mut Vec<(String, Checkpoints)>,
+) -> Result<(), Error> {
+    let mut elsewhere = HashSet::new();
+    for topic in admin.list_topics().await? {
+        if topic.name.as_str() != into {
+            elsewhere.extend(["", filter].map(|filter| group_id(source, Some(topic.name.as_str()), filter)));
+        }
+    }
+    others.retain(|(id, _)| !elsewhere.contains(id));
+    let partitions = 0..admin.describe_topic(into).await?.partitions_count();
+    let wanted = Vec::from_iter(partitions.map(|index| (TopicPartition::new(into, index), Position::End)));
+    if admin.find_offsets(&wanted, Isolation::Uncommitted).await?.values().all(|end| end.offset == 0) {
+        let unfiltered = group_id(source, Some(into), "");
+        others.retain(|(id, _)| *id == unfiltered);
+    }
+    Ok(())
 }
 
 /// `None` if the progress is kept for as long as the records, which is the default of Ottla, but not of Kafka.

@@ -11,7 +11,7 @@ use ottla_admin::omissions;
 use ottla_admin::replay_progress::RANGES_MAX;
 use ottla_admin::time_range::TimeRange;
 use ottla_admin::times::likely_time;
-use ottla_client_sdk::{Admin, Isolation, Topic, TopicPartition};
+use ottla_client_sdk::{Admin, Isolation, Position, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 use serde::Serialize;
 use serde_json::json;
@@ -83,6 +83,13 @@ impl Plan {
         let mut bar = Progress::of_offsets(
             partitions.iter().flat_map(|it| &it.ranges).map(|it| it.end.abs_diff(it.start)).sum(),
         );
+        if let Some(from_ms) = times.from_ms.filter(|_| !args.skip_unusable) {
+            let is_sent = |it: &Selection| {
+                !args.again && checkpoints.get(&it.place).is_some_and(|done| done.contains(it.log.start - 1))
+            };
+            let trimmed = partitions.iter().filter(|it| it.log.start > 0 && !is_sent(it));
+            report_deleted_since(from_ms, trimmed.collect(), &session.admin()).await?;
+        }
         let reader = Reader::new(&session.client);
         for Selection { place, ranges, log, has_work } in &mut partitions {
             let done = checkpoints.remove(place).filter(|_| !args.again).unwrap_or_default();
@@ -223,6 +230,24 @@ impl Plan {
         writes.tombstones += u64::from(outgoing.record.value().is_none());
         writes.attempts_reset += u64::from(is_reset);
     }
+}
+
+/// The times of deleted records are unknown. They are taken to be before `from_ms` only if the first remaining record is.
+async fn report_deleted_since(from_ms: i64, trimmed: Vec<&Selection>, admin: &Admin) -> Result<()> {
+    if trimmed.is_empty() {
+        return Ok(());
+    }
+    let wanted = Vec::from_iter(trimmed.iter().map(|it| (it.place.clone(), Position::Timestamp(0))));
+    let firsts = admin.find_offsets(&wanted, Isolation::Committed).await?;
+    for Selection { place, log, .. } in trimmed {
+        if firsts.get(place).and_then(|first| first.timestamp_ms).is_none_or(|ms| ms > from_ms) {
+            omissions::report(format!(
+                "--from: the records of {place} before offset {} have been deleted, and may have been in the time range: use --from beginning for the records that remain",
+                log.start
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn select(args: &ReplayArgs, source: &Topic, admin: &Admin) -> Result<Vec<Selection>> {

@@ -137,3 +137,21 @@ fn an_explicit_partitioner_overrides_the_input() {
     run(&broker, "produce crc -k : --partitioner consistent_random", &keyed("v"), 0);
     check(&broker, "t --json", &run(&broker, "consume crc --output json", "", 0).0, None);
 }
+
+#[test]
+fn a_topic_is_not_created_with_too_few_partitions_for_a_file() {
+    let broker = Broker::start_with(&[("num.partitions", "2")]);
+    let lines = |count: i32| {
+        file(
+            &(0..count)
+                .map(|n| format!("{{\"value\":\"v\",\"partition\":{n}}}\n"))
+                .collect::<Vec<_>>()
+                .concat(),
+        )
+    };
+    let (three, two) = (lines(3), lines(2));
+    refused(&broker, &format!("t --json {}", three.path().display()), "", "without partition 2");
+    refused(&broker, "t --partition 2", "v", "without partition 2");
+    run(&broker, "topic describe t", "", 3);
+    run(&broker, &format!("produce t --json {}", two.path().display()), "", 0);
+}

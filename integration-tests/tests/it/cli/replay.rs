@@ -488,3 +488,30 @@ fn the_same_record_from_two_groups_is_refused() {
     assert!(run(&broker, "replay dlq --yes", "", 2).1.contains("select one group"));
     assert_eq!(replay(&broker, "--header __dlq.errors.group=a", 0), (1, String::new()));
 }
+
+#[test]
+fn replays_to_another_destination_cause_no_warning() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq first second third");
+    run(&broker, "produce dlq", &numbers(3), 0);
+    run(&broker, "produce second", "own\n", 0);
+    replay(&broker, "--into first", 0);
+    assert_eq!(replay(&broker, "--into second --filter offset<2", 0), (2, String::new()));
+    assert_eq!(replay(&broker, "--into third", 0), (3, String::new()));
+    assert!(replay(&broker, "--into second", 0).1.contains("may already have been sent"));
+}
+
+#[test]
+fn a_time_range_that_may_include_deleted_records_is_incomplete() {
+    let broker = Broker::start_default();
+    ok(&broker, "topic create dlq t done recent");
+    for age in ["5h", "4h", "1h"] {
+        run(&broker, &format!("produce dlq --timestamp {age}"), "v\n", 0);
+    }
+    replay(&broker, "--into done --from 10h", 0);
+    ok(&broker, "topic purge dlq --before 1 --yes");
+    assert_eq!(replay(&broker, "--into done --from 10h", 0).0, 0);
+    assert_eq!(replay(&broker, "--into recent --from 2h", 0).0, 1);
+    let (sent, errors) = replay(&broker, "--into t --from 10h", 1);
+    assert!(sent == 2 && errors.contains("before offset 1 have been deleted"), "{errors}");
+}
