@@ -131,7 +131,7 @@ fn decide(
     target: Target,
     [beginnings, ends, found]: [&Offsets; 3],
 ) -> Result<Plan, PlanError> {
-    let (mut partitions, mut outside) = (Vec::new(), Vec::new());
+    let (mut partitions, mut outside, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
     if let Target::To(to) = target {
         let beyond = to.beyond(ends.values().map(|end| end.offset));
         let ahead = || to.ahead(found.values().map(|found| found.timestamp_ms));
@@ -157,7 +157,11 @@ fn decide(
                 Target::To(to) => matches!(to, OffsetSpec::Offset(_)) && wanted > offset,
                 Target::Shift(_) => wanted != offset,
             };
-            if is_outside {
+            if is_outside && wanted < offset && beginning > 0 {
+                deleted.push(format!(
+                    "the offsets of {place} before {offset} have been deleted, so the shift ends there"
+                ));
+            } else if is_outside {
                 outside.push(format!(
                     "{place} has no offset {wanted}, so the nearest offset, {offset}, is used"
                 ));
@@ -166,13 +170,20 @@ fn decide(
         };
         partitions.push((place.clone(), committed, outcome().unwrap_or(Outcome::Unanswered)));
     }
-    let remarks = match &outside[..] {
-        [first, others @ ..] if !others.is_empty() => {
-            vec![format!("{first}; the same applies to {}", counted(others.len(), "more partition"))]
+    if let Some(text) = first_of(&deleted) {
+        omissions::report(text);
+    }
+    Ok(Plan { partitions, remarks: Vec::from_iter(first_of(&outside)) })
+}
+
+/// Shortens sentences about one partition each.
+fn first_of(sentences: &[String]) -> Option<String> {
+    Some(match sentences.split_first()? {
+        (first, []) => first.clone(),
+        (first, others) => {
+            format!("{first}; the same applies to {}", counted(others.len(), "more partition"))
         }
-        _ => outside,
-    };
-    Ok(Plan { partitions, remarks })
+    })
 }
 
 /// Sets offsets. A group that does not exist is created, with its type.
@@ -242,7 +253,6 @@ mod tests {
     fn new_offsets_stay_within_the_log_with_a_remark() {
         for (target, offset, remark) in [
             (Target::Shift(-3), 12, ""),
-            (Target::Shift(-9), 10, "t-0 has no offset 6, so the nearest offset, 10, is used"),
             (
                 Target::Shift(i64::MAX),
                 20,
@@ -280,6 +290,13 @@ mod tests {
             omissions::collect(async { planned(Target::To(OffsetSpec::Offset(5)), 20) }).await;
         assert_eq!(plan.unwrap().partitions[0].2, Outcome::Set { offset: 10, lag: 10 });
         assert!(omissions.texts()[0].contains("offset 5 has been deleted"));
+    }
+
+    #[tokio::test]
+    async fn a_shift_to_a_deleted_offset_is_an_omission() {
+        let (plan, omissions) = omissions::collect(async { planned(Target::Shift(-9), 20) }).await;
+        assert_eq!(plan.unwrap().partitions[0].2, Outcome::Set { offset: 10, lag: 10 });
+        assert!(omissions.texts()[0].contains("t-0 before 10 have been deleted"));
     }
 
     #[test]
