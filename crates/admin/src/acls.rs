@@ -2,7 +2,9 @@
 
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::{self, check};
-use ottla_client_sdk::{Acl, AclFilter, Admin, Client, Error, ErrorCode, PatternType, ResourceType};
+use ottla_client_sdk::{
+    Acl, AclFilter, Admin, Client, Error, ErrorCode, Operation, PatternType, ResourceType,
+};
 use ottla_protocol::acl::Hosts;
 use ottla_protocol::generated::delete_acls::{DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse};
 
@@ -11,6 +13,25 @@ use crate::principals::{check_characters, check_principal};
 /// The most ACLs that one request adds or removes.
 pub const ACLS_PER_REQUEST: usize = 500;
 const DELETE_ACLS_VERSIONS: (i16, i16) = (1, 3);
+
+/// The operations that requests need on each resource type, as in Kafka. Delete on the cluster allows the deletion of any topic.
+const OPERATIONS: [(ResourceType, &[Operation]); 6] = {
+    use Operation::{
+        Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
+        DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,
+    };
+    [
+        (ResourceType::Topic, &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]),
+        (ResourceType::Group, &[Read, Delete, Describe, DescribeConfigs, AlterConfigs]),
+        (
+            ResourceType::Cluster,
+            &[Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, IdempotentWrite],
+        ),
+        (ResourceType::TransactionalId, &[Write, Describe, TwoPhaseCommit]),
+        (ResourceType::DelegationToken, &[Describe]),
+        (ResourceType::User, &[CreateTokens, DescribeTokens]),
+    ]
+};
 
 /// All ACLs, sorted. `None` without an authorizer.
 ///
@@ -30,9 +51,29 @@ pub async fn list(admin: &Admin) -> Result<Option<Vec<Acl>>, Error> {
 pub fn check_effect(acl: &Acl) -> Result<(), String> {
     check_principal(&acl.principal)?;
     check_resource(acl.resource_type, acl.pattern_type, &acl.resource)?;
+    check_operation(acl.resource_type, acl.operation)?;
     match Hosts::parse(&acl.host) {
         Some(_) => Ok(()),
         None => Err(format!("the host {:?} is not an IP address, a network or *", acl.host)),
+    }
+}
+
+/// The part of [`check_effect`] that concerns the operation.
+///
+/// # Errors
+/// A text that lists the operations of this resource type.
+pub fn check_operation(kind: ResourceType, operation: Operation) -> Result<(), String> {
+    match OPERATIONS.iter().find(|(of, _)| *of == kind) {
+        Some((_, operations)) if operation != Operation::All && !operations.contains(&operation) => {
+            let names = Vec::from_iter(operations.iter().map(|it| it.name()));
+            Err(format!(
+                "the operation {} does not apply to the resource type {}, which has {} and ALL",
+                operation.name(),
+                kind.name(),
+                names.join(", ")
+            ))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Error, Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
-use ottla_admin::acls::check_resource;
+use ottla_admin::acls::{check_operation, check_resource};
 use ottla_admin::error::PlanError;
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::principals::{after_type, check_principal};
@@ -298,7 +298,7 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
         AclCommand::Add { who, principal_group, allow, deny, resources, host } => {
             let who = who.or(principal_group).expect("the parser requires one of them");
             check_effect(&who, &resources.patterns())?;
-            let acls = entries(&who, (&allow, &deny), &resources.patterns(), &host);
+            let acls = applicable(&entries(&who, (&allow, &deny), &resources.patterns(), &host))?;
             if acls.is_empty() {
                 bail!("a resource is required: use --topic, --group, --transactional-id or --cluster");
             }
@@ -308,6 +308,22 @@ pub async fn run(command: AclCommand, session: &mut Session) -> Result<ExitCode>
         AclCommand::Remove { which, all, yes } => remove(&which, all, yes, session).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Keeps the entries whose operation applies to their resource, so that `--allow read,write --topic t --group g` adds three. An operation
+/// or a resource that is left without any entry is refused.
+fn applicable(acls: &[Acl]) -> Result<Vec<Acl>> {
+    let check = |acl: &Acl| check_operation(acl.resource_type, acl.operation);
+    let kept = Vec::from_iter(acls.iter().filter(|acl| check(acl).is_ok()).cloned());
+    for acl in acls {
+        let alike = || kept.iter().filter(|it| it.permission == acl.permission);
+        if !alike().any(|it| it.operation == acl.operation)
+            || !alike().any(|it| it.resource_type == acl.resource_type)
+        {
+            check(acl).map_err(Error::msg)?;
+        }
+    }
+    Ok(kept)
 }
 
 /// The cluster accepts or refuses each entry on its own. So the denials come first, and an error shows which entries exist.

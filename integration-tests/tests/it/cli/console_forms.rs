@@ -59,6 +59,8 @@ fn acls_quotas_and_users_that_match_nobody_are_refused() {
     assert_refused(&broker, "rights", &acl("principal=User:erin&resource=shop.*"), "not a wildcard");
     assert_refused(&broker, "rights", &acl("principal=user:erin&resource=t"), "would match nobody");
     assert_refused(&broker, "rights", &acl("principal=User:erin+&resource=t"), "has a space");
+    let on_id = acl("principal=User:erin&resource=t").replace("TOPIC", "TRANSACTIONAL_ID");
+    assert_refused(&broker, "rights", &on_id, "does not apply");
     assert_accepted(&broker, "rights", &acl("principal=User:erin&resource=t"));
 
     let quota = |user: &str| format!("key=producer_byte_rate&value=1MiB&user={user}");

@@ -176,6 +176,27 @@ fn a_replay_that_cannot_check_for_newer_values_sends_no_keys() {
     assert!(errors(&secured, &line, 1).contains("DescribeConfigs"));
     said(&broker, &words("acl add app --allow describe-configs --topic t"));
     assert_eq!(errors(&secured, &line, 0), "1 record replayed from dlq\n");
+    let remembered = said(&broker, &words("errors"));
+    assert!(!remembered.contains("CLUSTER_AUTHORIZATION_FAILED"), "{remembered}");
+}
+
+#[test]
+fn an_operation_that_does_not_apply_to_its_resource_is_refused() {
+    let (broker, _, _) = with_user(BrokerOptions::default());
+    for line in [
+        "--deny read --cluster",
+        "--allow write --group g",
+        "--deny read --topic t --cluster",
+        "--allow read,write --group g",
+    ] {
+        assert!(
+            errors(&broker.bootstrap(), &format!("acl add erin {line}"), 2).contains("does not apply"),
+            "{line}"
+        );
+    }
+    said(&broker, &words("acl add erin --allow read,write --topic t --group g"));
+    said(&broker, &words("acl add erin --deny all --cluster"));
+    assert_eq!(rows(&broker, &words("acl list erin")).len(), 4);
 }
 
 #[test]
