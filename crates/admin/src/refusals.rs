@@ -281,7 +281,8 @@ impl Subject<'_> {
                     && self.topics.iter().any(|own| is_near(own, topic));
                 (is_misspelled && self.lacks_writers && is_recent(one)).then_some(Tie::Unknown)
             }
-            None if one.group.is_some() => None,
+            // A transactional producer names a group when it commits offsets.
+            None if one.group.is_some() && !is_of_producer => None,
             None if is_member && !is_of_producer => Some(Tie::Member),
             None if self.writers.iter().any(is_writer) => Some(Tie::Topic),
             None => {
@@ -293,7 +294,7 @@ impl Subject<'_> {
 }
 
 /// Whether it is the answer to a tool, which has shown it, and not to a producer or a consumer.
-fn is_of_a_tool(one: &RememberedError) -> bool {
+pub(crate) fn is_of_a_tool(one: &RememberedError) -> bool {
     const VERBS: [&str; 9] =
         ["Describe", "List", "Explain", "Create", "Delete", "Alter", "Incremental", "Elect", "OffsetDelete"];
     match one.api.as_deref() {
@@ -387,6 +388,14 @@ mod tests {
             check(&subject, &[("a Produce orders", "topic")]);
             subject.lacks_writers = true;
         }
+    }
+
+    #[test]
+    fn a_topic_has_the_errors_that_its_producer_gets_for_a_group() {
+        let mut writer = TopicWriter::default();
+        writer.transactional_id = Some("sink".to_owned());
+        let subject = Subject { topics: ["orders"].into(), writers: &[writer], ..Subject::default() };
+        check(&subject, &[("a AddOffsetsToTxn - g sink", "topic"), ("a AddOffsetsToTxn - g other", "")]);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 mod aborted;
 mod added;
 mod backoff;
+mod client_errors;
 mod course;
 mod dead_letters;
 pub mod group;
@@ -15,19 +16,21 @@ pub mod topic;
 
 use std::time::Duration;
 
-use ottla_client_sdk::Error;
 use ottla_client_sdk::internals::gap;
+use ottla_client_sdk::{Admin, ConfigEntry, Error, Resource};
 pub use ottla_client_sdk::{Cause, Finding};
 
 use crate::health::Survey;
+use crate::lookups::{PATIENCE, briefly};
 use crate::omissions;
+use crate::purge::may_describe_settings;
 use crate::times::ago;
 
 /// If brokers know less than this of a group or a topic, that is said.
 const SHORT_HISTORY_MS: i64 = 300_000;
 
 /// These explain why an offset stands still, so that neither a consumer nor a record is to blame.
-const HINDRANCES: [Cause; 9] = [
+const HINDRANCES: [Cause; 10] = [
     Cause::NoController,
     Cause::GroupDenied,
     Cause::MemberRefused,
@@ -37,12 +40,20 @@ const HINDRANCES: [Cause; 9] = [
     Cause::OpenTransaction,
     Cause::OffsetsPending,
     Cause::DeadLettersBlocked,
+    Cause::TransactionalIdExpired,
 ];
 
 /// The first of the [`HINDRANCES`] that concerns a topic. Problems come before hints.
 fn hindrance<'a>(findings: &'a [Finding], topic: &str) -> Option<&'a Finding> {
     let concerning = findings.iter().filter(|it| it.topic.as_deref().is_none_or(|own| own == topic));
     concerning.filter(|it| HINDRANCES.contains(&it.cause)).min_by_key(|it| it.is_hint)
+}
+
+/// A finding that is a likelier cause of a standstill than a record. Errors count for every topic, since the application may write there.
+fn other_suspect<'a>(findings: &'a [Finding], topic: &str) -> Option<&'a Finding> {
+    let is_error =
+        |it: &&Finding| matches!(it.cause, Cause::TopicDenied | Cause::TopicMissing | Cause::ClientErrors);
+    hindrance(findings, topic).or_else(|| findings.iter().find(is_error))
 }
 
 fn is_disconnected(findings: &[Finding], member_id: &str) -> bool {
@@ -63,7 +74,7 @@ fn lost_quorum(survey: &Survey) -> Option<Finding> {
         .then(|| Finding::new(Cause::NoController, text.to_owned(), evidence, remedy.to_owned()))
 }
 
-/// Like [`crate::lookups::briefly`], but reports an omission if a broker fails to respond. `what` names the subject of the lookup.
+/// Like [`briefly`], but reports an omission if a broker fails to respond. `what` names the subject of the lookup.
 async fn needed<T>(
     what: &str,
     patience: Duration,
@@ -72,6 +83,17 @@ async fn needed<T>(
     let answer = tokio::time::timeout(patience, lookup).await.ok();
     gap(what, answer.as_ref()).into_iter().for_each(omissions::report);
     answer?.ok()
+}
+
+/// `None` if the user may not see them, or no broker responds soon.
+async fn topic_settings(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
+    let lookup = async {
+        match may_describe_settings(admin, topic).await {
+            true => admin.describe_configs(&Resource::Topic(topic.to_owned())).await.map(Some),
+            false => Ok(None),
+        }
+    };
+    briefly(2 * PATIENCE, lookup).await?
 }
 
 fn span(ms: i64) -> String {

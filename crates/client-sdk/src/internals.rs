@@ -16,7 +16,7 @@ pub use crate::admin::explain_broker::{
 };
 pub use crate::admin::findings::diagnose;
 pub use crate::admin::findings::evidence::{commit_patience_ms, is_own_changelog, is_own_tool};
-pub use crate::admin::findings::gather::{consumer_connections, gap};
+pub use crate::admin::findings::gather::{consumer_connections, gap, visible_group_settings};
 pub use crate::admin::findings::overdue::Overdue;
 pub use crate::admin::findings::state_topics::transaction_outage;
 pub use crate::admin::findings::wording::{command, counted, option};

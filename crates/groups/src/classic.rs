@@ -168,6 +168,7 @@ impl ClassicGroup {
         let at_ms = cx.now.mono_ms + timeout_ms;
         let Some(member) = self.members.get_mut(member_id) else { return };
         member.is_unheard = false;
+        member.pulse.renewed_ms = cx.now.mono_ms;
         cx.set_timer(&self.id, Timer::Session(member.id.clone()), &mut member.deadline_ms, Some(at_ms));
     }
 

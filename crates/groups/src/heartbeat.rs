@@ -48,6 +48,9 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return ErrorCode::IllegalGeneration;
         }
+        if let Some(member) = self.members.get_mut(&request.member_id) {
+            member.pulse.note_heartbeat(cx.now.mono_ms);
+        }
         self.end_withholding(cx, core, &request.member_id);
         match self.state {
             State::Empty | State::Dead => ErrorCode::UnknownMemberId,

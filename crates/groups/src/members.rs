@@ -11,6 +11,7 @@ use super::consumer::{CONSUMER, Topics};
 use super::limits::{
     FIRST_MEMBER_BYTES, MEMBER_BYTES, MEMBER_PROTOCOLS_BYTES_MAX, MEMBERS_BYTES_MAX, PROTOCOL_BYTES,
 };
+use super::pulse::Pulse;
 use super::{Client, RequestId};
 
 /// A JoinGroup that waits for the rebalance.
@@ -75,6 +76,7 @@ pub(super) struct Member {
     pub must_release: bool,
     /// When its session ends, if the timer runs.
     pub deadline_ms: Option<i64>,
+    pub pulse: Pulse,
     /// Its place in the order of joining.
     order: u64,
 }
@@ -105,6 +107,7 @@ impl Member {
             is_unheard: false,
             must_release: false,
             deadline_ms: None,
+            pulse: Pulse::default(),
             order: 0,
         }
     }

@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use ottla_client_sdk::internals::{SingleFetcher, commit_patience_ms, is_own_changelog};
-use ottla_client_sdk::{Admin, DescribedGroup, GroupType, Isolation, Position, Resource, TopicPartition};
+use ottla_client_sdk::{Admin, DescribedGroup, GroupType, Isolation, Position, TopicPartition};
 
 use super::backoff::Backoffs;
 use super::shapes::{self, Curve, LASTING_MS, Point};
+use super::topic_settings;
 use crate::history::{HOUR, History, Kind, Measure, Query, Subject};
 use crate::lag::{ConsumedPartition, first_record};
 use crate::lookups::{Lookups, PATIENCE, briefly, checked};
@@ -66,6 +67,8 @@ pub(super) struct Track {
     pub place: TopicPartition,
     member_id: Option<String>,
     offset: Option<i64>,
+    /// The log start offset if it was looked up, or else 0.
+    log_start: i64,
     /// The last stable offset.
     stable: i64,
     /// Whether a record is left to read; `None` if the log could not be examined.
@@ -216,7 +219,7 @@ impl Course {
 
     async fn ask_retention(&self, admin: &Admin, tracks: &[Track]) -> Option<(String, Retention)> {
         let topic = tracks.first()?.place.topic.to_string();
-        let settings = briefly(PATIENCE, admin.describe_configs(&Resource::Topic(topic.clone()))).await?;
+        let settings = topic_settings(admin, &topic).await?;
         let setting = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
         let policy = setting("cleanup.policy")?;
         let ms = setting("retention.ms").and_then(|ms| ms.parse::<i64>().ok());
@@ -262,6 +265,7 @@ impl Course {
                 place: it.place.clone(),
                 member_id: it.member.as_ref().map(|member| member.id.clone()),
                 offset: it.committed,
+                log_start: it.readable.start,
                 stable: it.end?,
                 has_unread: if it.is_caught_up() {
                     Some(false)
@@ -466,7 +470,10 @@ impl Course {
     /// In how many milliseconds it will have read everything, if it is catching up.
     pub fn catch_up_ms(&self) -> Option<i64> {
         let trend = self.trend(&Vec::from_iter(&self.tracks)).filter(|it| it.read > it.written)?;
-        let lag: i64 = self.tracks.iter().filter_map(|it| Some((it.stable - it.offset?).max(0))).sum();
+        // A partition without a commit has not had its turn yet.
+        let next = |it: &Track| it.offset.or(it.start.last()).unwrap_or(0).max(it.log_start);
+        let unread = self.tracks.iter().filter(|it| it.offset.is_some() || it.member_id.is_some());
+        let lag: i64 = unread.map(|it| (it.stable - next(it)).max(0)).sum();
         self.standstills().is_empty().then(|| (lag as f64 * 1000.0 / (trend.read - trend.written)) as i64)
     }
 

@@ -4,10 +4,8 @@
 //! and asking for it would add to the errors that brokers remember.
 
 use futures_util::future::{BoxFuture, join_all};
-use ottla_client_sdk::internals::{SingleFetcher, command, counted, option};
-use ottla_client_sdk::{
-    Admin, ConsumerRecord, Error, Isolation, Operation, Position, Resource, Topic, TopicPartition,
-};
+use ottla_client_sdk::internals::{SingleFetcher, command, counted, option, visible_group_settings};
+use ottla_client_sdk::{Admin, ConsumerRecord, Error, Isolation, Operation, Position, Topic, TopicPartition};
 
 use super::{Cause, Finding, needed};
 use crate::dead_letters::{DeadLetter, GROUP_HEADER, TOPIC_SETTING};
@@ -25,9 +23,7 @@ const REJECTED: &str = "Offset rejected by client.";
 /// `None` if there are none, or the user may not describe the group's settings or the topic.
 pub(super) fn find<'a>(admin: &'a Admin, id: &'a str) -> BoxFuture<'a, Option<Finding>> {
     Box::pin(async move {
-        let settings =
-            needed("the dead letters", PATIENCE, admin.describe_configs(&Resource::Group(id.to_owned())))
-                .await?;
+        let settings = needed("the dead letters", PATIENCE, visible_group_settings(admin, id)).await?;
         let setting = settings.into_iter().find(|entry| entry.key == TOPIC_SETTING)?;
         let name = setting.value.filter(|name| !name.is_empty())?;
         let topic = needed("the dead letters", PATIENCE, admin.list_topics())

@@ -16,7 +16,7 @@ use super::added::Added;
 use super::backoff::Backoffs;
 use super::course::{Course, Wait};
 use super::stuck::Status;
-use super::{Finding, SHORT_HISTORY_MS, dead_letters, hindrance, is_disconnected, span};
+use super::{Finding, SHORT_HISTORY_MS, client_errors, dead_letters, hindrance, is_disconnected, span};
 use crate::lag::{self, ConsumedPartition};
 use crate::lookups::{Lookups, PATIENCE};
 use crate::omissions;
@@ -71,6 +71,7 @@ pub struct Why {
     course: Option<Course>,
     added: Added,
     dead_letters: Option<Finding>,
+    client_errors: Option<Finding>,
 }
 
 /// What the history says of a group, besides findings.
@@ -114,6 +115,11 @@ impl Why {
             why.find_retries(&backoffs, now_ms);
             why.find_old_records(admin, now_ms).await;
             why.find_turns();
+            if let Some(explanation) = &why.explanation
+                && why.partitions.iter().any(|it| it.is_stuck == Some(true) || !(it.is_done() || it.moves()))
+            {
+                why.client_errors = client_errors::find(admin, &why.group, explanation).await;
+            }
             Ok(why)
         })
     }
@@ -121,6 +127,18 @@ impl Why {
     /// Adds the findings of the group's history to those of [`super::group::findings`], and removes what it refutes. Leading findings
     /// that are [final](Why::is_final) stay the first. The findings also correct the reasons of [`Why::verdict`].
     pub fn revise(&mut self, findings: &mut Vec<Finding>) {
+        if let Some(errors) = &self.client_errors {
+            if !errors.is_hint {
+                findings.retain(|it| !assumes_unread_records(it));
+                let first_hint = findings.iter().position(|it| it.is_hint).unwrap_or(findings.len());
+                findings.insert(first_hint, errors.clone());
+            } else if self.partitions.iter().any(|it| it.is_stuck == Some(true))
+                || (errors.cause == Cause::TransactionalIdExpired
+                    && findings.iter().any(assumes_unread_records))
+            {
+                findings.push(errors.clone());
+            }
+        }
         self.partitions.iter_mut().for_each(|partition| partition.find_obstacle(findings));
         if self.has_moved() {
             findings.retain(|finding| finding.cause != Cause::NobodyReads);
@@ -282,6 +300,7 @@ impl Why {
             course,
             added: Added::default(),
             dead_letters: None,
+            client_errors: None,
         }
     }
 
@@ -404,7 +423,7 @@ impl WatchedPartition {
         self.obstacle = match hindrance(findings, &self.consumed.place.topic).filter(|it| !it.is_hint) {
             Some(finding) => Some(format!("the group cannot advance: see the finding {}", finding.cause)),
             None => is_gone.then(|| {
-                "its member has disconnected, and keeps the partition until its session expires".to_owned()
+                "its member has disconnected or is silent, and keeps the partition until its session expires".to_owned()
             }),
         };
     }

@@ -12,14 +12,14 @@ use futures_util::future::BoxFuture;
 use ottla_client_sdk::internals::{CollectMap as _, avoiding, pinned_to_connected, transaction_outage};
 use ottla_client_sdk::{
     Admin, BrokerCondition, Client, DescribedTransaction, Error, ErrorCode, FoundOffset, Isolation,
-    OpenTransaction, Operation, Partition, Position, Resource, Topic, TopicPartition, TopicWriter,
+    OpenTransaction, Operation, Partition, Position, Topic, TopicPartition, TopicWriter,
 };
 use ottla_protocol::settings::typed::distance;
 
 use self::size_limit::SizeLimit;
 use self::traffic::Traffic;
 use super::aborted::{self, Aborted};
-use super::{Finding, ago, lost_quorum, needed};
+use super::{Finding, ago, lost_quorum, needed, topic_settings};
 use crate::disks::DiskActivity;
 use crate::health::{self, BlockedWrites, Survey, Trouble};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
@@ -255,8 +255,7 @@ impl Evidence {
         }
         self.gather_transactions(client).await;
         if self.is_emptied() {
-            let settings =
-                briefly(PATIENCE, admin.describe_configs(&Resource::Topic(self.name.clone()))).await;
+            let settings = topic_settings(&admin, &self.name).await;
             let settings = settings.into_iter().flatten().filter(|it| it.key.starts_with("retention."));
             self.retention = settings.filter_map(|it| Some(format!("{}={}", it.key, it.value?))).collect();
         }

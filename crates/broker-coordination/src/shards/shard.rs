@@ -190,6 +190,11 @@ impl<H: Host> Shard<H> {
         self.lock().driver.read().map(look).inspect_err(|_| self.note_refusal())
     }
 
+    /// The time by the monotonic clock of its machine.
+    pub fn mono_ms(&self) -> i64 {
+        self.context.clock.now().mono_ms
+    }
+
     /// Reads much of the machine's state, with pauses in which requests get a turn. `step` gets the id that it has returned last, and
     /// returns `None` when it is done. Blocks.
     ///

@@ -1,5 +1,7 @@
 //! Explains the state of a group, using Ottla's own API ExplainGroups (key 1000). Kafka's brokers do not have it.
 
+use std::collections::BTreeMap;
+
 use ottla_protocol::generated::explain_groups::{ExplainGroupsRequest, ExplainGroupsResponse};
 use ottla_protocol::wire::Str;
 
@@ -23,6 +25,16 @@ pub struct GroupExplanation {
     pub events: Vec<GroupEvent>,
     /// The partitions by topic and index, with their members and the reasons.
     pub partitions: Vec<PartitionExplanation>,
+    /// By member id.
+    pub(super) silences: BTreeMap<String, Silence>,
+}
+
+/// For how long the coordinator has not heard from a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Silence {
+    pub ms: i64,
+    /// The usual time between its heartbeats, if that is known.
+    pub interval_ms: Option<i32>,
 }
 
 /// An event in a group.
@@ -108,7 +120,12 @@ impl Admin {
             reason: partition.reason.to_string(),
             commit_timestamp_ms: Some(partition.commit_timestamp_ms).filter(|ms| *ms >= 0),
         });
+        let silences = said.members.iter().map(|member| {
+            let interval_ms = Some(member.heartbeat_interval_ms).filter(|ms| *ms >= 0);
+            (member.member_id.to_string(), Silence { ms: member.silent_ms, interval_ms })
+        });
         Ok(GroupExplanation {
+            silences: silences.collect(),
             state: said.group_state.to_string(),
             generation: said.generation_id,
             events: events.collect(),

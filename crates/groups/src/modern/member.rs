@@ -19,6 +19,7 @@ pub(crate) struct Member<T: GroupType> {
     /// By the monotonic clock.
     pub session_due_ms: Option<i64>,
     pub rebalance_due_ms: Option<i64>,
+    pub session_renewed_ms: i64,
     /// [`Profile::held_bytes`].
     pub(super) profile_bytes: usize,
     /// Whether its assignment may have items that it no longer wants.
@@ -183,6 +184,7 @@ impl<T: GroupType> ModernGroup<T> {
             target: BTreeSet::new(),
             current: Current::default(),
             session_due_ms: None,
+            session_renewed_ms: 0,
             rebalance_due_ms: None,
             profile_bytes: 0,
             has_resubscribed: false,

@@ -11,6 +11,7 @@ use crate::Client;
 use crate::context::Context;
 use crate::explain::shown;
 use crate::limits::{ID_BYTES_MAX, MODERN_MEMBER_BYTES, MODERN_MEMBERS_BYTES_MAX, SUBSCRIPTION_BYTES_MAX};
+use crate::pulse::Silence;
 use crate::timers::Timer;
 
 pub(crate) const JOIN_EPOCH: i32 = 0;
@@ -150,7 +151,21 @@ impl<T: GroupType> ModernGroup<T> {
         let Some(member) = self.members.get_mut(id) else { return };
         let classic_ms = T::classic_session_timeout_ms(&member.profile.subscription);
         let due_ms = cx.now.mono_ms + i64::from(classic_ms.unwrap_or(self.settings.session_timeout_ms));
+        member.session_renewed_ms = cx.now.mono_ms;
         cx.set_timer(&self.id, Timer::Session(member.id.clone()), &mut member.session_due_ms, Some(due_ms));
+    }
+
+    pub fn silences(&self, now_ms: i64) -> Vec<Silence> {
+        let silence = |member: &Member<T>| {
+            // A member of the classic protocol chooses its interval, which should not exceed a third of its session.
+            let classic_ms = T::classic_session_timeout_ms(&member.profile.subscription).map(|ms| ms / 3);
+            Silence {
+                member_id: member.id.clone(),
+                ms: now_ms - member.session_renewed_ms,
+                heartbeat_interval_ms: Some(classic_ms.unwrap_or(self.settings.heartbeat_interval_ms)),
+            }
+        };
+        self.members.values().filter(|it| it.session_due_ms.is_some()).map(silence).collect()
     }
 
     /// Sets or cancels the time at which the member is removed as too slow.

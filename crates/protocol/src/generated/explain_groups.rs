@@ -245,6 +245,54 @@ impl ExplainedPartition {
 
 /// Part of `ExplainGroupsResponse`.
 #[derive(Clone, Debug, PartialEq)]
+pub struct ExplainedMember {
+    /// (versions 1+)
+    pub member_id: Str,
+    /// How long ago its session was last renewed, or the coordinator loaded it. (versions 1+)
+    pub silent_ms: i64,
+    /// The usual time between its heartbeats; -1 if it is not known yet. (versions 1+)
+    pub heartbeat_interval_ms: i32,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl Default for ExplainedMember {
+    fn default() -> Self {
+        Self {
+            member_id: Str::default(),
+            silent_ms: 0,
+            heartbeat_interval_ms: -1,
+            unknown_tags: Tags::default(),
+        }
+    }
+}
+
+impl ExplainedMember {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        if version >= 1 {
+            out.member_id = r.str();
+            out.silent_ms = r.i64();
+            out.heartbeat_interval_ms = r.i32();
+        }
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        if version >= 1 {
+            w.str(&self.member_id);
+            w.i64(self.silent_ms);
+            w.i32(self.heartbeat_interval_ms);
+        }
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainGroupsResponse`.
+#[derive(Clone, Debug, PartialEq)]
 pub struct ExplainedGroup {
     /// Error code; 0 on success. (versions 0+)
     pub error_code: i16,
@@ -260,6 +308,8 @@ pub struct ExplainedGroup {
     pub events: Vec<ExplainedEvent>,
     /// (versions 0+)
     pub partitions: Vec<ExplainedPartition>,
+    /// The members from which the coordinator expects heartbeats; not those that wait for a response. (versions 1+, tag 0)
+    pub members: Vec<ExplainedMember>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -274,6 +324,7 @@ impl Default for ExplainedGroup {
             generation_id: -1,
             events: Vec::new(),
             partitions: Vec::new(),
+            members: Vec::new(),
             unknown_tags: Tags::default(),
         }
     }
@@ -290,7 +341,14 @@ impl ExplainedGroup {
         out.generation_id = r.i32();
         out.events = r.array(17, |r| ExplainedEvent::read(r, version));
         out.partitions = r.array(13, |r| ExplainedPartition::read(r, version));
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 if version >= 1 => out.members = r.array(1, |r| ExplainedMember::read(r, version)),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -303,7 +361,13 @@ impl ExplainedGroup {
         w.i32(self.generation_id);
         w.array(&self.events, |w, x| x.write(w, version));
         w.array(&self.partitions, |w, x| x.write(w, version));
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if version >= 1 && !self.members.is_empty() {
+                w.tag(0, |w| {
+                    w.array(&self.members, |w, x| x.write(w, version));
+                });
+            }
+        });
     }
 
     /// Calls `f` with each error code, including 0.

@@ -6,7 +6,7 @@ use super::{BACKLOG_MS, Course, FAILING_MS, REPEATS_MIN, Track, Trend, Wait};
 use crate::units::{compact_text, count_text};
 use crate::why::shapes::{LASTING_MS, lopsided};
 use crate::why::stuck::Status;
-use crate::why::{Cause, Finding, hindrance, is_disconnected, span};
+use crate::why::{Cause, Finding, hindrance, is_disconnected, other_suspect, span};
 
 /// One jump is a finding for this long, if it is over this many offsets. A rebalance may repeat a few records.
 pub(super) const JUMP_AGE_MS_MAX: i64 = 600_000;
@@ -66,7 +66,7 @@ impl Course {
                 if loops.is_some() { None } else { self.skipped(tracks).or_else(|| self.went_back(tracks)) };
             let retention = self.retention_nears(tracks, |it| stands(it) || falls_behind.is_some());
             let all = [
-                self.stands_still(&own, hindrance(findings, topic).is_some()),
+                self.stands_still(&own, other_suspect(findings, topic)),
                 loops,
                 falls_behind,
                 retention,
@@ -155,8 +155,8 @@ impl Course {
         )
     }
 
-    /// `has_other_suspect` is whether a hint names another possible cause.
-    fn stands_still(&self, standing: &[(&Track, Wait)], has_other_suspect: bool) -> Option<Finding> {
+    /// `other` is a finding that names a likelier cause than a record.
+    fn stands_still(&self, standing: &[(&Track, Wait)], other: Option<&Finding>) -> Option<Finding> {
         let (track, wait) = standing.first()?;
         let lines = standing.iter().map(|(track, wait)| {
             format!("{} {}", counted(wait.count, "unread record"), track.standing(wait))
@@ -184,7 +184,11 @@ impl Course {
                 "The consumer has stopped, is blocked or busy, has paused the partition, or commits rarely or never. Check its log, and take a thread dump."
             }
         };
-        let is_suspect = self.is_record_suspect(track, wait) && !has_other_suspect;
+        let guess = other.map_or_else(
+            || guess.to_owned(),
+            |it| format!("See the finding {}, which is a likelier cause than a record.", it.cause),
+        );
+        let is_suspect = self.is_record_suspect(track, wait) && other.is_none();
         let start = track.start.last().filter(|_| is_suspect && wait.restarts > 0);
         let offset = track.offset.or(start).map(|offset| track.first_unread.unwrap_or(offset));
         let advice = offset.map(|offset| {

@@ -121,6 +121,9 @@ fn skipping_is_offered_only_with_evidence_against_the_record() {
     assert!(!offers(silent(), Vec::new()));
     assert!(!offers(crashing().with(Measure::RecordsOut, AT_5), Vec::new()), "it crashes before it fetches");
     assert!(!offers(retrying(), vec![finding(Cause::TooFewReplicas).hint()]));
+    for cause in [Cause::TopicDenied, Cause::TopicMissing, Cause::ClientErrors] {
+        assert!(!offers(crashing(), vec![finding(cause).about("output").hint()]), "{cause}");
+    }
 }
 
 #[test]
@@ -185,6 +188,9 @@ fn a_lag_that_grows_is_a_finding_and_one_that_sinks_has_an_end() {
         Scene::of(120).partition(|s| 6000 + 10 * s, |s| 30 * s).with(Measure::RecordsOut, |s| 30 * s);
     catching_up.check(&[], &[]);
     assert_eq!(catching_up.course(None).catch_up_ms(), Some(180_000));
+    let mut with_unread_partition = catching_up.partition(|_| 2000, |_| 0);
+    with_unread_partition.consumed[1].committed = None;
+    assert_eq!(with_unread_partition.course(None).catch_up_ms(), Some(280_000));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use super::{Evidence, Near, Traffic, saturation};
 use crate::health::Trouble;
 use crate::names::differ_by_affix;
 use crate::refusals::{self, Related, Tie};
+use crate::why::client_errors::{expired_id, is_expiry};
 use crate::why::{Cause, Finding, ago};
 
 /// Words in the names of topics that stay empty while all is well.
@@ -25,6 +26,7 @@ impl Evidence {
             self.no_leader(),
             self.too_few_replicas(),
             self.writes_stalled(),
+            self.transactional_id_expired(errors),
             self.producer_refused(errors),
             // A transaction that is open because it cannot be committed must not be aborted.
             self.transaction_outage.clone().or_else(|| self.open_transaction()),
@@ -174,12 +176,24 @@ impl Evidence {
         Some(finding.hint_if(!is_awaited))
     }
 
+    /// A producer gets this error once, so it counts until the producer writes again.
+    fn transactional_id_expired(&self, errors: &Related) -> Option<Finding> {
+        let lasting = errors.entries.iter().filter(|(tie, one)| {
+            let mut own =
+                self.writers.iter().flatten().filter(|it| it.transactional_id == one.transactional_id);
+            *tie == Tie::Topic
+                && is_expiry(one)
+                && own.all(|it| it.last_timestamp_ms <= one.last_timestamp_ms)
+        });
+        Some(expired_id(&Vec::from_iter(lasting.map(|(_, one)| one)))?.about(&self.name))
+    }
+
     fn producer_refused(&self, errors: &Related) -> Option<Finding> {
         let refused = errors.entries.iter().filter(|(tie, one)| {
             let is_write = one.api.as_deref() == Some("Produce") || one.transactional_id.is_some();
             // Metadata is where a producer is refused first, but readers ask for it, too.
             let may_be_write = one.api.as_deref() == Some("Metadata") && self.is_silent();
-            *tie == Tie::Topic && (is_write || may_be_write) && refusals::is_recent(one)
+            *tie == Tie::Topic && (is_write || may_be_write) && refusals::is_recent(one) && !is_expiry(one)
         });
         let (mut lines, mut is_hint) = (Vec::new(), true);
         for (_, one) in refused {
@@ -522,6 +536,16 @@ mod tests {
         check(&empty("orders-retry-2000", "orders-retry-1000"), "nobody-writes?", "");
         check(&empty("orders-dlt", "orders-retry"), "nobody-writes?", "");
         check(&empty("orders-dlt", "orders-dlq"), "similar-topic?", "similar-topic?");
+    }
+
+    #[test]
+    fn an_expired_transactional_id_is_named_until_its_producer_writes() {
+        let mut one = RememberedError::default();
+        (one.code, one.last_timestamp_ms) = (Some(ErrorCode::InvalidProducerIdMapping), NOW_MS - 80_000);
+        let errors = Related { entries: vec![(Tie::Topic, one)], gaps: Vec::new() };
+        let silent = topic(Log { start: 0, stable: 5, end: 5 }, Some(90_000));
+        assert_eq!(causes(&silent.findings(&errors)), "transactional-id-expired");
+        assert_eq!(causes(&healthy().findings(&errors)), "");
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Explains a `retention.bytes` or `local.retention.bytes` that frees nothing, because retention deletes only whole segments.
 
-use ottla_client_sdk::{Admin, Operation, Resource, TopicPartition};
+use ottla_client_sdk::{Admin, TopicPartition};
 
 use crate::lookups::{PATIENCE, briefly};
 use crate::units::bytes_text;
-use crate::why::{Cause, Finding};
+use crate::why::{Cause, Finding, topic_settings};
 
 pub(super) struct SizeLimit {
     key: &'static str,
@@ -17,12 +17,7 @@ pub(super) struct SizeLimit {
 impl SizeLimit {
     /// `None` unless a limit applies and is smaller than a segment, and the user may see that.
     pub(super) async fn ask(admin: &Admin, topic: &str) -> Option<SizeLimit> {
-        // Asking without the permission would add to the errors that brokers remember.
-        let allowed = briefly(PATIENCE, admin.topic_authorized_operations(topic)).await;
-        if allowed.is_some_and(|allowed| !allowed.contains(&Operation::DescribeConfigs)) {
-            return None;
-        }
-        let settings = briefly(PATIENCE, admin.describe_configs(&Resource::Topic(topic.to_owned()))).await?;
+        let settings = topic_settings(admin, topic).await?;
         let value = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
         let ((key, retention_bytes), segment_bytes) =
             (disk_limit(value)?, value("segment.bytes")?.parse().ok()?);

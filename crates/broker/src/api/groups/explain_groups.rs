@@ -6,10 +6,11 @@ use std::sync::Arc;
 use ottla_broker_clients::admission::response_budget::ResponseBudget;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_records::api::state::State;
-use ottla_groups::{Client, GroupEvent, GroupExplanation, GroupShard};
+use ottla_groups::{Client, GroupEvent, GroupExplanation, GroupShard, Silence};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::explain_groups::{
-    ExplainGroupsRequest, ExplainGroupsResponse, ExplainedEvent, ExplainedGroup, ExplainedPartition,
+    ExplainGroupsRequest, ExplainGroupsResponse, ExplainedEvent, ExplainedGroup, ExplainedMember,
+    ExplainedPartition,
 };
 use ottla_protocol::wire::Str;
 
@@ -33,11 +34,16 @@ pub(crate) fn handle(
 
 fn explain(state: &State, group_id: Str) -> ExplainedGroup {
     let shard = state.groups.shard_of(&state.image(), &group_id);
-    let look = |machine: &GroupShard| {
-        machine.explain(&group_id).ok_or_else(|| machine.explain_expiry(&group_id).map(Box::new))
+    let look = |machine: &GroupShard, now_ms| {
+        let explanation = machine.explain(&group_id).map(|it| (it, machine.silences(&group_id, now_ms)));
+        explanation.ok_or_else(|| machine.explain_expiry(&group_id).map(Box::new))
     };
-    match shard.and_then(|shard| shard.read(look)) {
-        Ok(Ok(explanation)) => explained(group_id, explanation),
+    let read = shard.and_then(|shard| {
+        let now_ms = shard.mono_ms();
+        shard.read(|machine| look(machine, now_ms))
+    });
+    match read {
+        Ok(Ok((explanation, silences))) => explained(group_id, explanation, silences),
         Ok(Err(expiry)) => {
             let text = Str::from_static("the group does not exist");
             let events = expiry.into_iter().map(|event| explained_event(*event)).collect();
@@ -59,7 +65,13 @@ fn explained_event(event: GroupEvent) -> ExplainedEvent {
     }
 }
 
-fn explained(group_id: Str, explanation: GroupExplanation) -> ExplainedGroup {
+fn explained(group_id: Str, explanation: GroupExplanation, silences: Vec<Silence>) -> ExplainedGroup {
+    let members = silences.into_iter().map(|silence| ExplainedMember {
+        member_id: silence.member_id,
+        silent_ms: silence.ms.max(0),
+        heartbeat_interval_ms: silence.heartbeat_interval_ms.unwrap_or(-1),
+        ..Default::default()
+    });
     let events = explanation.events.into_iter().map(explained_event);
     let partitions = explanation.partitions.into_iter().map(|movement| ExplainedPartition {
         reason: movement.reason().into(),
@@ -77,6 +89,7 @@ fn explained(group_id: Str, explanation: GroupExplanation) -> ExplainedGroup {
         generation_id: explanation.generation,
         events: events.collect(),
         partitions: partitions.collect(),
+        members: members.collect(),
         ..Default::default()
     }
 }

@@ -25,7 +25,7 @@ pub enum Cause {
     OffsetOutOfRange,
     /// Readers wait behind a transaction.
     OpenTransaction,
-    /// A member has closed its connections, and keeps its partitions until its session expires.
+    /// A member has closed its connections or sends no heartbeats, and keeps its partitions until its session expires.
     MemberDisconnected,
     /// A member stays in the group, but does not ask for the records that wait for it.
     NotFetching,
@@ -109,6 +109,10 @@ pub enum Cause {
     WritesSurged,
     /// The same records of a topic are read repeatedly.
     ReadRepeatedly,
+    /// Brokers have returned errors to the application of a group that does not advance.
+    ClientErrors,
+    /// A producer cannot write because its transactional id has expired.
+    TransactionalIdExpired,
 }
 
 impl Cause {
@@ -167,6 +171,8 @@ impl Cause {
             Cause::WritesDropped => "writes-dropped",
             Cause::WritesSurged => "writes-surged",
             Cause::ReadRepeatedly => "read-repeatedly",
+            Cause::ClientErrors => "client-errors",
+            Cause::TransactionalIdExpired => "transactional-id-expired",
         }
     }
 }

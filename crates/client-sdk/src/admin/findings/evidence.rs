@@ -14,6 +14,7 @@ use ottla_protocol::wire::Str;
 use super::overdue::Overdue;
 use super::state_topics::Shortage;
 use super::wording::counted;
+use crate::admin::explain::Silence;
 use crate::admin::{
     DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType, OpenTransaction,
     RememberedError,
@@ -37,6 +38,8 @@ pub(super) struct Evidence {
     pub leaderless_coordinator: Option<Partition>,
     /// The events about members and rebalances.
     pub events: Vec<GroupEvent>,
+    /// By member id.
+    pub silences: BTreeMap<String, Silence>,
     /// The expiry of an earlier group with this id.
     pub expiry: Option<GroupEvent>,
     /// The topics that the members read. In a group without members, those that they have read.

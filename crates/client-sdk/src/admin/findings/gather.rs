@@ -20,14 +20,14 @@ use super::evidence::{
     Evidence, Log, TRANSACTION_MS_MIN, is_foreign, is_own_tool, is_same_client, may_be_observer,
 };
 use super::state_topics::{self, SHARE_TOPIC, Shortage, TRANSACTIONS_TOPIC};
-use crate::ErrorCode;
 use crate::admin::explain_broker::pending_topics;
-use crate::admin::{Admin, DescribedGroup, DescribedTransaction, ErrorFilter, Resource};
+use crate::admin::{Admin, ConfigEntry, DescribedGroup, DescribedTransaction, ErrorFilter, Resource};
 use crate::client::Route;
 use crate::consumer::Isolation;
 use crate::error::{Error, code_of};
 use crate::metadata::Topic;
 use crate::offsets::{self, FoundOffset, Position, TopicPartition};
+use crate::{ErrorCode, Operation};
 
 const EXPLAIN_CLIENTS_VERSIONS: (i16, i16) = (0, 0);
 /// The version that has `require_stable` and only one group.
@@ -176,9 +176,7 @@ impl Admin {
                     Log { committed: offset.start_offset, share_lag: offset.lag, ..Log::default() },
                 );
             }
-            let settings = evidence
-                .ask("the group's settings", self.describe_configs(&Resource::Group(id.clone())))
-                .await;
+            let settings = evidence.ask("the group's settings", visible_group_settings(self, &id)).await;
             evidence.share_settings =
                 settings.into_iter().flatten().filter_map(|it| Some((it.key, it.value?))).collect();
         } else {
@@ -193,6 +191,7 @@ impl Admin {
         for partition in explanation.partitions {
             progress.entry(partition.place).or_default().commit_ms = partition.commit_timestamp_ms;
         }
+        evidence.silences = explanation.silences;
         evidence.set_events(explanation.events);
         progress
     }
@@ -348,6 +347,18 @@ impl Admin {
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.any(|partition| code_of(partition.error_code) == ErrorCode::UnstableOffsetCommit)
     }
+}
+
+/// A group's settings; none if the user may not see them, since asking anyway would be recorded as a denial.
+///
+/// # Errors
+/// Errors that keep brokers from answering.
+pub async fn visible_group_settings(admin: &Admin, id: &str) -> Result<Vec<ConfigEntry>, Error> {
+    let allowed = admin.group_authorized_operations(id).await;
+    if allowed.is_ok_and(|it| !it.contains(&Operation::DescribeConfigs)) {
+        return Ok(Vec::new());
+    }
+    admin.describe_configs(&Resource::Group(id.to_owned())).await
 }
 
 /// The connections that may be those of a group's present and recent consumers. Kafka's brokers report none.

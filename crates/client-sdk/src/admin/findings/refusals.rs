@@ -192,12 +192,19 @@ fn topic_denied(evidence: &Evidence, topic: Option<&str>, refused: &[Refused<'_>
     let is_certain = |(connection, refusal): &Refused<'_>| {
         refusal.age_ms <= RECENT_MS && (connection.group_age_ms >= 0 || evidence.is_members(connection))
     };
-    let finding = Finding::new(
-        Cause::TopicDenied,
-        format!("A consumer of the group is not authorized to read {named}."),
-        lines(refused, "got TOPIC_AUTHORIZATION_FAILED"),
-        allow_read(refused.first().and_then(|(connection, _)| user(connection)), "topic", topic),
-    );
+    // Producers ask for metadata, too.
+    let is_read = topic
+        .is_some_and(|topic| evidence.members().iter().any(|it| it.topics.iter().any(|own| own == topic)))
+        || refused.iter().any(|(_, refusal)| refusal.api_key != METADATA);
+    let mut remedy = allow_read(refused.first().and_then(|(connection, _)| user(connection)), "topic", topic);
+    let text = if is_read {
+        format!("A consumer of the group is not authorized to read {named}.")
+    } else {
+        remedy.push_str(" If the application writes to the topic, it needs `--allow write` instead; the refused request does not show which.");
+        format!("A client of the group is not authorized to read or write {named}.")
+    };
+    let finding =
+        Finding::new(Cause::TopicDenied, text, lines(refused, "got TOPIC_AUTHORIZATION_FAILED"), remedy);
     Finding { topic: topic.map(str::to_owned), ..finding.hint_if(!refused.iter().any(is_certain)) }
 }
 

@@ -11,6 +11,7 @@ use super::judge;
 use super::state_topics::{SHARE_TOPIC, Shortage, TRANSACTIONS_TOPIC};
 use super::wording::{allow_read, command, quoted};
 use crate::ErrorCode;
+use crate::admin::explain::Silence;
 use crate::admin::{
     ActiveProducer, DescribedGroup, DescribedTransaction, GroupEvent, GroupMember, GroupType,
     OpenTransaction, RememberedError,
@@ -463,16 +464,46 @@ fn killed() -> Evidence {
 fn a_member_without_connections_is_disconnected_and_not_busy() {
     let mut evidence = killed();
     assert!(check(&evidence, "member-disconnected").contains("closed for 20 s"));
-    evidence.connections.push(connection(100_000));
-    check(&evidence, "member-disconnected");
-    evidence.connections[2].opened_age_ms = 19_000;
-    check(&evidence, "not-fetching?");
-
-    let mut evidence = killed();
     evidence.connections[0].closed_age_ms = -1;
     check(&evidence, "not-fetching?");
     (evidence.connections[0].closed_age_ms, evidence.complete_ms) = (20_000, 0);
     check(&evidence, "");
+}
+
+#[test]
+fn a_member_without_heartbeats_is_silent_although_its_client_id_is_in_use() {
+    for (ms, interval_ms, expected) in [
+        (20_000, Some(3_000), "member-disconnected"),
+        (20_000, None, "member-disconnected"),
+        (20_000, Some(15_000), "not-fetching?"),
+        (2_000, Some(100), "not-fetching?"),
+    ] {
+        let mut evidence = killed();
+        evidence.connections.push(connection(100_000));
+        evidence.silences.insert(String::new(), Silence { ms, interval_ms });
+        check(&evidence, expected);
+    }
+}
+
+#[test]
+fn a_loaded_member_is_not_credited_with_the_fetches_of_another_client() {
+    let mut evidence = Evidence { events: vec![event("loaded", 1, 100_000)], ..healthy() };
+    (log(&mut evidence).committed, log(&mut evidence).commit_ms) = (None, None);
+    evidence.silences.insert(String::new(), Silence { ms: 100_000, interval_ms: None });
+    assert!(check(&evidence, "member-disconnected").contains("no heartbeat"));
+}
+
+#[test]
+fn a_denied_metadata_request_may_be_that_of_a_producer() {
+    for (api_key, may_write) in [(3, true), (1, false)] {
+        let mut evidence = healthy();
+        evidence.connections[0].refusals.push(refusal(
+            ErrorCode::TopicAuthorizationFailed,
+            Some("out"),
+            api_key,
+        ));
+        assert_eq!(check(&evidence, "topic-denied").contains("--allow write"), may_write);
+    }
 }
 
 #[test]

@@ -48,25 +48,30 @@ static EXPLAINED_PARTITION: StructSchema = StructSchema {
     ],
 };
 
-static EXPLAINED_GROUP: StructSchema = StructSchema {
-    name: "ExplainedGroup",
+static EXPLAINED_MEMBER: StructSchema = StructSchema {
+    name: "ExplainedMember",
     fields: &[
-        FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success."),
-        FieldSchema::new("ErrorMessage", Type::Str, 0, i16::MAX)
-            .nullable(0, i16::MAX)
-            .default("null")
-            .ignorable()
-            .about("Explanation of the error; null if there is none."),
-        FieldSchema::new("GroupId", Type::Str, 0, i16::MAX).is("groupId"),
-        FieldSchema::new("GroupState", Type::Str, 0, i16::MAX),
-        FieldSchema::new("GenerationId", Type::Int32, 0, i16::MAX)
+        FieldSchema::new("MemberId", Type::Str, 1, i16::MAX),
+        FieldSchema::new("SilentMs", Type::Int64, 1, i16::MAX)
+            .about("How long ago its session was last renewed, or the coordinator loaded it."),
+        FieldSchema::new("HeartbeatIntervalMs", Type::Int32, 1, i16::MAX)
             .default("-1")
-            .about("Generation of the group; increases with each rebalance."),
-        FieldSchema::new("Events", Type::Struct(&EXPLAINED_EVENT), 0, i16::MAX)
-            .array()
-            .about("Recent events, oldest first."),
-        FieldSchema::new("Partitions", Type::Struct(&EXPLAINED_PARTITION), 0, i16::MAX).array(),
+            .about("The usual time between its heartbeats; -1 if it is not known yet."),
     ],
+};
+
+static EXPLAINED_GROUP: StructSchema = StructSchema {
+name: "ExplainedGroup",
+fields: &[
+FieldSchema::new("ErrorCode", Type::Int16, 0, i16::MAX).about("Error code; 0 on success."),
+FieldSchema::new("ErrorMessage", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).default("null").ignorable().about("Explanation of the error; null if there is none."),
+FieldSchema::new("GroupId", Type::Str, 0, i16::MAX).is("groupId"),
+FieldSchema::new("GroupState", Type::Str, 0, i16::MAX),
+FieldSchema::new("GenerationId", Type::Int32, 0, i16::MAX).default("-1").about("Generation of the group; increases with each rebalance."),
+FieldSchema::new("Events", Type::Struct(&EXPLAINED_EVENT), 0, i16::MAX).array().about("Recent events, oldest first."),
+FieldSchema::new("Partitions", Type::Struct(&EXPLAINED_PARTITION), 0, i16::MAX).array(),
+FieldSchema::new("Members", Type::Struct(&EXPLAINED_MEMBER), 1, i16::MAX).array().tag(0, 1, i16::MAX).about("The members from which the coordinator expects heartbeats; not those that wait for a response."),
+],
 };
 
 pub(super) static EXPLAIN_GROUPS_RESPONSE: Schema = Schema {
