@@ -321,7 +321,8 @@ def an_export_is_whole_or_fails(visitor: Visitor) -> None:
     visitor.create_topic("clicks")
     producer = Producer({"bootstrap.servers": BROKER, "enable.idempotence": True})
     # Escapes make these values six times as large, so that the file exceeds one response.
-    values = [str(number) for number in range(10_001)] + [f"{number}{chr(1) * 100_000}=" for number in range(32)]
+    values = [str(number) for number in range(10_001)] + [f"{number}{chr(1) * 100_000}" for number in range(31)]
+    values.append("x" * 40_000 + "=1")
     for value in values:
         producer.produce("clicks", value)
     assert producer.flush(WAIT_S) == 0

@@ -419,6 +419,13 @@ async fn remove(which: &AclFilterArgs, all: bool, yes: bool, session: &mut Sessi
     // If the command is interrupted, no grant has lost the denial that limits it.
     acls.sort_by_key(|acl| acl.permission == Permission::Deny);
     let texts: Vec<String> = acls.iter().map(|acl| format!("  {}\n", in_words(acl))).collect();
+    // Removing all entries of a user is meant to take access away, but a removed denial can grant some.
+    let may_widen = !all && patterns.is_empty() && acls.iter().any(|acl| acl.permission == Permission::Deny);
+    if may_widen && !yes && !crate::session::can_ask() {
+        bail!(
+            "nothing was removed: the entries include a denial, whose removal can grant access. Name the resources, or add --yes"
+        );
+    }
     session.confirm(&format!("{}remove these?", texts.concat()), yes)?;
     for acl in &acls {
         session.admin().delete_acls(&AclFilter::exactly(acl)).await?;

@@ -10,7 +10,7 @@ use ottla_admin::offset_spec::OffsetSpec;
 use ottla_admin::omissions;
 use ottla_admin::replay_progress::RANGES_MAX;
 use ottla_admin::time_range::TimeRange;
-use ottla_admin::times::likely_time;
+use ottla_admin::times::{likely_time, now_ms};
 use ottla_client_sdk::{Admin, Isolation, Position, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 use serde::Serialize;
@@ -23,6 +23,7 @@ use super::reader::Reader;
 use super::route::{Outgoing, Route, Router};
 use crate::arguments::Partitions;
 use crate::output::{OutputWriter, remark};
+use crate::produce::TopicSettings;
 use crate::progress::Progress;
 use crate::session::{Session, can_ask};
 
@@ -232,9 +233,13 @@ impl Plan {
     }
 }
 
-/// The times of deleted records are unknown. They are taken to be before `from_ms` only if the first remaining record is.
+/// The times of deleted records are unknown. They are taken to be before `from_ms` if retention or the first remaining
+/// record suggests that.
 async fn report_deleted_since(from_ms: i64, trimmed: Vec<&Selection>, admin: &Admin) -> Result<()> {
-    if trimmed.is_empty() {
+    let Some(first) = trimmed.first() else { return Ok(()) };
+    // Retention deletes only records that are older than it. A purge within that time cannot be told from it.
+    let retention_ms = TopicSettings::of(admin, &first.place.topic).await.and_then(|it| it.retention_ms);
+    if retention_ms.is_some_and(|ms| now_ms().saturating_sub(ms) <= from_ms) {
         return Ok(());
     }
     let wanted = Vec::from_iter(trimmed.iter().map(|it| (it.place.clone(), Position::Timestamp(0))));

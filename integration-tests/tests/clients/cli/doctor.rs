@@ -169,7 +169,7 @@ fn doctor_finds_trouble_with_tls_logins_and_rights() {
         .has("clock", "skipped", "Describe permission on the cluster")
         .has("bucket", "skipped", "Describe permission")
         .has("kerberos", "skipped", "Describe permission")
-        .has("registry", "skipped", "could not be checked");
+        .has("registry", "skipped", "DescribeConfigs permission");
     said(&broker, &["acl", "add", "carol", "--allow", "read", "--topic", "orders", "--group", "my readers"]);
     trusting(&asking).ends(0).has("topic", "warning", "--allow write").has("group", "ok", "");
 

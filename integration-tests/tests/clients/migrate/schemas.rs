@@ -99,6 +99,7 @@ fn a_foreign_registry_goes_on_working_and_what_is_not_served_is_named() {
     ottla(&target, "topic create orders --partitions 1 --config ottla.schema.validation=records");
     let record = "{\"user-id\":1}\n";
     let produced = run_with(&target, &words("produce orders --schema orders-value"), record.as_bytes());
-    assert!(text(&produced.stderr).contains("no field is masked"), "{produced:?}");
+    assert!(text(&produced.stderr).contains("no field would be masked"), "{produced:?}");
+    said_with(&target, &words("produce orders --schema orders-value --skip-rules"), record.as_bytes());
     assert_eq!(said_with(&target, &words("consume orders --decode"), b""), record);
 }

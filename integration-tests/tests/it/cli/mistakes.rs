@@ -157,6 +157,7 @@ fn acls_without_effect_are_not_added_and_literal_names_differ_from_prefixes() {
     });
     said(&broker, &words("acl add erin --deny read --topic shop.*"));
     errors(&broker.bootstrap(), "acl remove erin --topic shop.* --topic other", 3);
+    assert!(errors(&broker.bootstrap(), "acl remove erin", 2).contains("include a denial"));
     let listed = said(&broker, &words("acl list"));
     assert!(
         listed.lines().count() == 3 && listed.contains("LITERAL") && listed.contains("PREFIXED"),

@@ -504,7 +504,7 @@ fn replays_to_another_destination_cause_no_warning() {
 #[test]
 fn a_time_range_that_may_include_deleted_records_is_incomplete() {
     let broker = Broker::start_default();
-    ok(&broker, "topic create dlq t done recent");
+    ok(&broker, "topic create dlq t done recent retained");
     for age in ["5h", "4h", "1h"] {
         run(&broker, &format!("produce dlq --timestamp {age}"), "v\n", 0);
     }
@@ -512,6 +512,7 @@ fn a_time_range_that_may_include_deleted_records_is_incomplete() {
     ok(&broker, "topic purge dlq --before 1 --yes");
     assert_eq!(replay(&broker, "--into done --from 10h", 0).0, 0);
     assert_eq!(replay(&broker, "--into recent --from 2h", 0).0, 1);
-    let (sent, errors) = replay(&broker, "--into t --from 10h", 1);
+    assert_eq!(replay(&broker, "--into retained --from 10h", 0).0, 2);
+    let (sent, errors) = replay(&broker, "--into t --from 10d", 1);
     assert!(sent == 2 && errors.contains("before offset 1 have been deleted"), "{errors}");
 }
