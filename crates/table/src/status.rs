@@ -12,6 +12,7 @@ use crate::commit::Table;
 use crate::continuity::{BreakKind, Survey, check_complete};
 pub use crate::lag_group::TableState;
 use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
+use crate::maintenance::ROLLED_BACK;
 use crate::source::{Cursor, Listing, SourceTopic};
 use crate::tables::Tables;
 use crate::upsert::{check_keys, check_tombstones};
@@ -160,6 +161,11 @@ async fn add_state(
     status.unstable_offsets = Some(survey.bounds.values().map(|bounds| bounds.end - bounds.stable).sum());
     if let Ok(settings) = source.settings(&status.topic).await {
         (status.retention, status.retention_left_ms) = retention(&settings, age_ms);
+    }
+    if table.has_former_files().await? {
+        return Err(TableError::retry(format!(
+            "{ROLLED_BACK}; it is null in their rows until sync rewrites them"
+        )));
     }
     table.check_manifests().await
 }

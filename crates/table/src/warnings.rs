@@ -4,7 +4,7 @@
 use ottla_protocol::text::counted;
 use ottla_schema::infer::{COLUMNS_MAX, Inferred};
 
-use crate::columns::{Columns, Type};
+use crate::columns::Columns;
 use crate::commit::State;
 use crate::decoding::{Findings, json_fields};
 use crate::position::{KeyFields, Position};
@@ -17,24 +17,22 @@ pub(crate) struct Warning {
     /// It stays the same when only a number in the text changes.
     pub subject: String,
     pub text: String,
-    /// Whether each run that adds rows prints it.
-    pub is_repeated: bool,
 }
 
 impl Warning {
     fn new(subject: &str, text: String) -> Warning {
-        Warning { subject: subject.to_owned(), text, is_repeated: false }
+        Warning { subject: subject.to_owned(), text }
     }
 
     fn constant(text: String) -> Warning {
-        Warning { subject: text.clone(), text, is_repeated: false }
+        Warning { subject: text.clone(), text }
     }
 }
 
 pub(crate) fn of(state: &State) -> Vec<Warning> {
     let upsert = state.position.as_ref().and_then(|position| position.notes().upsert.as_ref());
     let compares_values = upsert.is_some_and(|notes| !notes.has_plain_keys);
-    let mut warnings = of_columns(&state.columns);
+    let mut warnings = of_columns(&state.columns, &state.merge_id());
     warnings.extend(of_inference(&state.decoding.inferred));
     warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, state, compares_values)));
     warnings
@@ -50,16 +48,26 @@ pub(crate) fn has_rewritten_keys(state: &State) -> bool {
     notes.is_some_and(|notes| notes.has_moved_keys) || state.findings.iter().any(|it| it.has_mixed_keys)
 }
 
-pub(crate) fn of_columns(columns: &Columns) -> Vec<Warning> {
-    let mut warnings = Vec::from_iter(columns.split_fields().into_iter().map(|(field, columns)| {
-        let described = columns.iter().map(|(name, kind)| match kind {
-            Type::Struct(_) => format!("{name} (struct)"),
-            kind => format!("{name} ({kind})"),
-        });
+/// `merge_id` is the value of `--accept` that merges split fields.
+pub(crate) fn of_columns(columns: &Columns, merge_id: &str) -> Vec<Warning> {
+    let mut warnings = Vec::from_iter(columns.splits().into_iter().map(|split| {
+        let remedy = match split.merged {
+            Some(_) => format!(
+                "to rewrite the table with one column, run `ottla table sync` with --accept {merge_id}"
+            ),
+            None => "these cannot be merged, so query all of them, or start a new table with --table NAME"
+                .to_owned(),
+        };
+        let (field, columns) = (&split.field, split.columns.join(", "));
+        Warning::new(
+            field,
+            format!("the values of field {field} are in several columns: {columns}; {remedy}"),
+        )
+    }));
+    warnings.extend(columns.unconfirmed_renames().into_iter().map(|(column, old, new)| {
         Warning::constant(format!(
-            "the type or name of field {field} has changed, so its values are in several columns, which a query \
-             must combine: {}",
-            Vec::from_iter(described).join(", ")
+            "column {column} has the values of the Protobuf fields {old} and {new}, which have the same number; \
+             unless the field was renamed, start a new table with --table NAME"
         ))
     }));
     if let Some((plain, typed)) = columns.plain_and_typed() {
@@ -68,7 +76,7 @@ pub(crate) fn of_columns(columns: &Columns) -> Vec<Warning> {
              only in {}; to decode all records alike, start a new table with --table NAME",
             listed(&typed)
         );
-        warnings.push(Warning { is_repeated: true, ..Warning::new("plain", text) });
+        warnings.push(Warning::new("plain", text));
     }
     let unstored = Vec::from_iter(columns.unstored_fields());
     if !unstored.is_empty() {

@@ -48,7 +48,7 @@ pub struct SyncArgs {
     /// Does not merge files, expire snapshots or delete files, for catalogs that do this themselves
     #[arg(long)]
     no_maintenance: bool,
-    /// Resumes a table that is paused because its topic has lost records or was replaced; the id is in the
+    /// Resumes a table that is paused for your decision, or starts a rewrite of its files; the id is in the
     /// table's message, and applies only to that incident; may be repeated
     #[arg(long, value_name = "ID")]
     accept: Vec<String>,

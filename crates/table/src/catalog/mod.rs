@@ -82,6 +82,8 @@ pub struct Warehouse {
     pub(crate) requests: Arc<Semaphore>,
     /// Held while data files are in memory for a merge.
     pub(crate) merges: Arc<Semaphore>,
+    /// Held while a file is converted to new types. A merge may wait for that table, so it has its own permit.
+    pub(crate) conversions: Arc<Semaphore>,
     /// Held while offsets are read from data files. Commits wait for that, so it must not wait for a merge.
     pub(crate) position_checks: Arc<Semaphore>,
 }
@@ -117,9 +119,9 @@ impl Warehouse {
     }
 
     pub(crate) fn new(shown: &str, catalog: Arc<dyn Catalog>, host: Arc<dyn Host>) -> Self {
-        let [requests, merges, position_checks] =
-            [REQUESTS_MAX, 1, 1].map(|permits| Arc::new(Semaphore::new(permits)));
-        Self { shown: printable(shown).into(), catalog, host, requests, merges, position_checks }
+        let [requests, merges, conversions, position_checks] =
+            [REQUESTS_MAX, 1, 1, 1].map(|permits| Arc::new(Semaphore::new(permits)));
+        Self { shown: printable(shown).into(), catalog, host, requests, merges, conversions, position_checks }
     }
 
     pub(crate) async fn load(&self, name: &str, is_writer: bool) -> Result<Option<Metadata>, TableError> {

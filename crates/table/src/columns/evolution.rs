@@ -1,11 +1,12 @@
-//! Adds and widens columns until they can hold a record type, and compiles the plan for its values.
+//! Adds, widens and replaces columns until they can hold a record type, and compiles the plan for its values.
 
 use ottla_schema::typed;
 
 use super::branches::{self, Preferred};
-use super::mapping::{Mapping, Slot, Source, TOP_LEVEL, Version};
+use super::common::{common_type, innermost, needed_type};
+use super::mapping::{Mapping, Relation, Slot, Source, TOP_LEVEL, Version};
 use super::shape::{Shape, needs_column};
-use super::{ColumnError, Field, Primitive, Type, names};
+use super::{Answers, ColumnError, Field, Primitive, Type, names, sql_name};
 
 /// No column is added after the table has assigned this many field ids, including nested and dropped ones.
 const COLUMNS_MAX: i32 = 1000;
@@ -13,6 +14,8 @@ const COLUMNS_MAX: i32 = 1000;
 /// How a value is stored in its column. A list or a map has the plan of its elements.
 pub(crate) enum Plan {
     Primitive,
+    /// The column has another type than the field. A value must still fit the field's type, if that is primitive.
+    Cast(Option<Primitive>),
     NumberText,
     Json,
     Struct(StructPlan),
@@ -23,6 +26,8 @@ pub(crate) enum Plan {
 pub(crate) struct StructPlan {
     /// By column position: the index of the record's field, and its plan. All other columns are null.
     pub columns: Vec<Option<(usize, Plan)>>,
+    /// Further fields for these columns, whose names are spelled differently: the position, the index and the plan.
+    pub spellings: Vec<(usize, usize, Plan)>,
     /// Indexes of the fields that were given no column. If one has a value, the row gets `kafka_raw`.
     pub unstored: Vec<usize>,
     /// Only for a union: by branch, those that take its values if they can hold them.
@@ -32,9 +37,14 @@ pub(crate) struct StructPlan {
 pub(super) struct Evolution<'a> {
     pub mapping: &'a mut Mapping,
     pub last_id: &'a mut i32,
+    pub answers: Answers<'a>,
 }
 
-impl Evolution<'_> {
+impl<'a> Evolution<'a> {
+    pub fn new(mapping: &'a mut Mapping, last_id: &'a mut i32) -> Evolution<'a> {
+        Evolution { mapping, last_id, answers: Answers::default() }
+    }
+
     pub fn plan_struct(
         &mut self,
         parent: i32,
@@ -47,44 +57,114 @@ impl Evolution<'_> {
         let sources: Vec<_> = indexes.iter().map(|at| Source::new(record, &fields[*at])).collect();
         let stored = self.mapping.stored(parent, record, &sources);
         let adds_version = stored.is_none() && (columns.is_empty() || !self.mapping.is_full());
-        let found = stored.unwrap_or_else(|| self.mapping.resolve(parent, record, &sources));
+        let is_stored = stored.is_some();
+        // An answer cannot be stored in a full mapping, so a field in doubt gets no column.
+        let answers = if adds_version { self.answers } else { Answers::default() };
+        let mut found = stored.map_or_else(|| self.mapping.resolve(parent, record, &sources, answers), Ok)?;
         let (mut plan, mut slots) = (StructPlan { unstored, ..StructPlan::default() }, Vec::new());
-        for ((index, source), known) in indexes.into_iter().zip(sources).zip(found) {
+        for (at, (index, source)) in indexes.into_iter().zip(&sources).enumerate() {
             let field = &fields[index];
-            let shape = Shape::of(&field.kind);
+            if found[at].is_none() && adds_version && record.is_empty() {
+                found[at] = self.find_respelled(&sources, &found, at)?;
+            }
+            let mut known = found[at].map(|id| self.mapping.successor(id));
+            if let Some(column) = columns.iter().find(|column| !is_stored && Some(column.id) == known)
+                && common_type(&column.kind, &needed_type(&field.kind, &column.kind)).is_none()
+            {
+                allow_second_column(column, field, answers)?;
+                known = None;
+            }
             // A new struct gets its first field even beyond the limits, since it must not be empty.
             let may_add = adds_version && (*self.last_id < COLUMNS_MAX || columns.is_empty());
-            let id = match known {
-                Some(id) => id,
-                None if may_add => self.add_column(parent, columns, &field.name, shape),
+            let (id, relation) = match known {
+                Some(id) => (id, self.confirmation(id, source)),
+                None if may_add => {
+                    let relation = self.mapping.has_similar(parent, source).then_some(Relation::Distinct);
+                    (self.add_column(parent, columns, &field.name, Shape::of(&field.kind)), relation)
+                }
                 None => {
                     slots.push(Slot::Unstored(field.name.clone()));
                     plan.unstored.push(index);
                     continue;
                 }
             };
+            found[at] = Some(id);
+            let is_new_class = adds_version
+                && self.mapping.fields.iter().all(|it| it.id != id || it.source.class != source.class);
             if adds_version {
-                slots.push(Slot::Bound(self.mapping.bind(parent, id, source)));
+                slots.push(Slot::Bound(self.mapping.bind(parent, id, source.clone(), relation)));
             }
             let position = columns.iter().position(|column| column.id == id);
             let Some(position) = position.or_else(|| self.restore(parent, columns, id, field)) else {
                 continue;
             };
-            let column = &mut columns[position];
-            if !shape.fits(&column.kind) {
-                return Err(ColumnError(format!(
-                    "column {} was changed to the type {}, which cannot hold the field {}. \
-                     Restore its type, or drop the column",
-                    column.name, column.kind, field.name
-                )));
-            }
+            self.adapt(&mut columns[position], field, source, is_new_class)?;
+            let column_plan = self.plan_column(&mut columns[position], &field.kind)?;
             plan.columns.resize_with(plan.columns.len().max(position + 1), || None);
-            plan.columns[position] = Some((index, self.plan_column(column, &field.kind)?));
+            match &mut plan.columns[position] {
+                Some(_) => plan.spellings.push((position, index, column_plan)),
+                free => *free = Some((index, column_plan)),
+            }
         }
         if adds_version {
             self.mapping.versions.push(Version { parent, record: record.to_owned(), fields: slots });
         }
         Ok(plan)
+    }
+
+    /// The column of another field of this version, if the field at `at` is only another spelling of that.
+    fn find_respelled(
+        &mut self,
+        sources: &[Source],
+        found: &[Option<i32>],
+        at: usize,
+    ) -> Result<Option<i32>, ColumnError> {
+        let name = sql_name(sources[at].name());
+        for (other, id) in sources.iter().zip(found).filter_map(|(other, id)| Some((other, (*id)?))) {
+            if sql_name(other.name()) == name
+                && self.answers.is_same_spelled(other.name(), sources[at].name())?
+            {
+                self.mapping.respelled.insert(self.mapping.successor(id));
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A Protobuf field gets a column that has never had its name only if the user has confirmed the rename.
+    fn confirmation(&self, id: i32, source: &Source) -> Option<Relation> {
+        let mut bindings = self.mapping.fields.iter().filter(|binding| binding.id == id);
+        let is_renamed = source.has_number() && bindings.all(|it| it.source.name() != source.name());
+        is_renamed.then_some(Relation::Same)
+    }
+
+    /// Gives a column a type that also holds the values of a field.
+    fn adapt(
+        &mut self,
+        column: &mut Field,
+        field: &typed::Field,
+        source: &Source,
+        is_new_class: bool,
+    ) -> Result<(), ColumnError> {
+        let mut bindings = self.mapping.fields.iter().filter(|binding| binding.id == column.id);
+        if !Shape::of(&field.kind).fits(&column.kind)
+            && bindings.all(|binding| binding.source.class == source.class)
+            && self.mapping.former.iter().all(|former| former.successor != column.id)
+            && !self.mapping.is_full()
+        {
+            return Err(unfit_error(column));
+        }
+        let Some(kind) = common_type(&column.kind, &needed_type(&field.kind, &column.kind)) else {
+            return Ok(());
+        };
+        // A decimal that has the values of doubles already has got its type because `double` was not exact.
+        let was_tried = !is_new_class
+            && matches!(innermost(&column.kind), Type::Primitive(Primitive::Decimal { .. }))
+            && *innermost(&kind) == Type::Primitive(Primitive::Double);
+        if !was_tried {
+            self.change_type(column, kind);
+        }
+        Ok(())
     }
 
     /// Returns the id of a new column, or of a suitable one that a user has added under the field's name.
@@ -162,11 +242,15 @@ impl Evolution<'_> {
     fn plan_column(&mut self, column: &mut Field, kind: &typed::Type) -> Result<Plan, ColumnError> {
         match (Shape::of(kind), &mut column.kind) {
             (Shape::Primitive(wanted), Type::Primitive(actual)) => {
-                *actual = actual.wider(wanted);
-                Ok(Plan::Primitive)
+                Ok(if wanted.widest() == actual.widest() {
+                    Plan::Primitive
+                } else {
+                    Plan::Cast(Some(wanted))
+                })
             }
-            (Shape::NumberText, _) => Ok(Plan::NumberText),
-            (Shape::Json, _) => Ok(Plan::Json),
+            (Shape::NumberText, Type::Primitive(_)) => Ok(Plan::NumberText),
+            (Shape::Json, Type::Primitive(_)) => Ok(Plan::Json),
+            (_, Type::Primitive(_)) => Ok(Plan::Cast(None)),
             (Shape::Struct(fields), Type::Struct(columns)) => {
                 let record = if let typed::Type::Record(record) = kind { record.name.as_str() } else { "" };
                 let mut plan = self.plan_struct(column.id, columns, record, fields)?;
@@ -177,7 +261,29 @@ impl Evolution<'_> {
             }
             (Shape::List(kind), Type::List(element)) => self.plan_column(element, kind),
             (Shape::Map(kind), Type::Map(entry)) => self.plan_column(&mut entry[1], kind),
-            _ => unreachable!("the caller has checked that the type fits the column"),
+            _ => Err(unfit_error(column)),
         }
     }
+}
+
+fn allow_second_column(
+    column: &Field,
+    field: &typed::Field,
+    answers: Answers<'_>,
+) -> Result<(), ColumnError> {
+    let (old, new) = (column.kind.summary(), needed_type(&field.kind, &column.kind).summary());
+    answers.allow_split(
+        &format!(
+            "column {} has the type {old}, its field now has the type {new}, and no type holds both",
+            column.name
+        ),
+        "store the new values in a column of their own",
+    )
+}
+
+fn unfit_error(column: &Field) -> ColumnError {
+    ColumnError(format!(
+        "column {} was changed to the type {}, which cannot hold its field. Restore its type, or drop the column",
+        column.name, column.kind
+    ))
 }

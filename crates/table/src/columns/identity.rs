@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::mapping::{Binding, Source};
+use super::{Answers, ColumnError, sql_name};
 
 /// A field's Protobuf number or name, and how many other fields of its version formerly had that name.
 /// The count distinguishes a field that reuses a name from the field that was renamed.
@@ -59,28 +60,92 @@ pub(super) fn find_columns(known: &[Vec<&Binding>], fields: &[Source]) -> Vec<Op
     let versions: Vec<Vec<&Source>> = unambiguous.iter().map(|fields| fields.iter().collect()).collect();
     // The second pass recognizes reused names in versions that no longer declare the alias.
     let renames = Renames::default().refine(&versions).refine(&versions);
-    let mut columns = BTreeMap::new();
+    // Earlier versions of Ottla gave a field a column for each class.
+    let mut columns: BTreeMap<_, BTreeMap<&str, i32>> = BTreeMap::new();
     for (bindings, sources) in known.iter().zip(&versions) {
         for (binding, identity) in bindings.iter().zip(renames.identities(sources)) {
-            columns.insert((identity, binding.source.class.as_str()), binding.id);
+            columns.entry(identity).or_default().insert(&binding.source.class, binding.id);
         }
     }
-    let mut related: BTreeMap<_, Vec<i32>> = BTreeMap::new();
-    for (&(identity, class), &id) in &columns {
-        for former in renames.history(vec![identity]) {
-            related.entry((former, class)).or_default().push(id);
+    let mut related: BTreeMap<_, Vec<Identity<'_>>> = BTreeMap::new();
+    for identity in columns.keys() {
+        for former in renames.history(vec![*identity]) {
+            related.entry(former).or_default().push(*identity);
         }
     }
+    let column_of = |identity, at: usize| {
+        let classes = columns.get(identity)?;
+        classes.get(fields[at].class.as_str()).or(classes.values().min()).copied()
+    };
     let identities = renames.identities(&versions[known.len()]);
     let mut found = vec![None; fields.len()];
-    assign(&mut found, |at| columns.get(&(identities[at], fields[at].class.as_str())).copied());
+    assign(&mut found, |at| column_of(&identities[at], at));
     assign(&mut found, |at| {
         let history = renames.history(vec![identities[at]]).into_iter();
-        let ids = history.filter_map(|former| related.get(&(former, fields[at].class.as_str())));
-        let ids: BTreeSet<i32> = ids.flatten().copied().collect();
+        let relatives = history.filter_map(|former| related.get(&former)).flatten();
+        let ids: BTreeSet<i32> = relatives.filter_map(|identity| column_of(identity, at)).collect();
         ids.first().copied().filter(|_| ids.len() == 1)
     });
+    // A name that is new may be another spelling of a known one.
+    let names = BTreeMap::from_iter(known.iter().flatten().map(|it| (it.source.name(), it.id)));
+    let spellings = BTreeMap::from_iter(names.iter().map(|(name, id)| (sql_name(name), *id)));
+    assign(&mut found, |at| {
+        let name = fields[at].name();
+        spellings.get(&sql_name(name)).copied().filter(|_| !names.contains_key(name))
+    });
     found
+}
+
+/// Like [`find_columns`], for Protobuf. A rename cannot be told from a new field that reuses a number, because
+/// the version between the two may have no records, or may be read last.
+pub(super) fn find_numbered(
+    known: &[&Binding],
+    fields: &[Source],
+    answers: Answers<'_>,
+) -> Result<Vec<Option<i32>>, ColumnError> {
+    let mut by_number: BTreeMap<&str, Vec<&Binding>> = BTreeMap::new();
+    known.iter().for_each(|binding| by_number.entry(binding.source.key()).or_default().push(binding));
+    let with_number = |at: usize| by_number.get(fields[at].key()).into_iter().flatten().copied();
+    let has_name =
+        |binding: &Binding, at: usize| sql_name(binding.source.name()) == sql_name(fields[at].name());
+    let mut found = vec![None; fields.len()];
+    assign(&mut found, |at| {
+        let same = with_number(at).filter(|binding| has_name(binding, at));
+        same.min_by_key(|binding| binding.source.class != fields[at].class).map(|binding| binding.id)
+    });
+    for is_by_number in [true, false] {
+        for at in 0..fields.len() {
+            let mut asked = BTreeSet::from_iter(found.iter().flatten().copied());
+            let candidates = match is_by_number {
+                _ if found[at].is_some() => continue,
+                true => Vec::from_iter(with_number(at).filter(|it| it.source.class == fields[at].class)),
+                false => Vec::from_iter(known.iter().copied().filter(|binding| has_name(binding, at))),
+            };
+            for binding in candidates {
+                if asked.insert(binding.id) && answers.is_same_field(&binding.source, &fields[at])? {
+                    found[at] = Some(binding.id);
+                    break;
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Gives each field without a column the most similar of these that has its name, in any spelling.
+pub(super) fn assign_by_name(found: &mut [Option<i32>], others: &[&Binding], fields: &[Source]) {
+    let mut by_name: BTreeMap<String, Vec<&Binding>> = BTreeMap::new();
+    others
+        .iter()
+        .for_each(|binding| by_name.entry(sql_name(binding.source.name())).or_default().push(binding));
+    for needs_spelling in [true, false] {
+        assign(found, |at| {
+            let (name, class) = (fields[at].name(), &fields[at].class);
+            let similar =
+                by_name.get(&sql_name(name))?.iter().filter(|it| !needs_spelling || it.source.name() == name);
+            similar.min_by_key(|binding| binding.source.class != *class).map(|binding| binding.id)
+        });
+    }
 }
 
 /// If `b` has the alias `a`, and another version has both fields without that alias, their identity depends
@@ -101,7 +166,7 @@ fn without_ambiguous_aliases(fields: &[&Source], versions: &[Vec<&Source>]) -> V
 }
 
 /// Gives each field without a column its candidate, unless another field has or wants the same column.
-pub(super) fn assign(found: &mut [Option<i32>], candidate: impl Fn(usize) -> Option<i32>) {
+fn assign(found: &mut [Option<i32>], candidate: impl Fn(usize) -> Option<i32>) {
     let wanted: Vec<_> = found.iter().enumerate().map(|(at, id)| id.or_else(|| candidate(at))).collect();
     let claims = count(wanted.iter().flatten().copied());
     for (id, wanted) in found.iter_mut().zip(wanted) {

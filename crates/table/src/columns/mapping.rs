@@ -4,13 +4,15 @@
 //! whichever schemas appear later. `verify` depends on this.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::ops::Not;
 
 use ottla_schema::typed;
 use serde::{Deserialize, Serialize};
 
-use super::identity;
+use super::replacement::Former;
 use super::shape::Shape;
+use super::{Answers, ColumnError, identity, sql_name};
 
 /// The parent of top-level columns.
 pub(super) const TOP_LEVEL: i32 = -1;
@@ -32,6 +34,15 @@ pub(super) struct Mapping {
     pub fields: Vec<Binding>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub versions: Vec<Version>,
+    /// The columns that were replaced, the earliest first. Ottla 0.1.4 pauses at these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former: Vec<Former>,
+    /// The sequence number of the last snapshot that has rewritten all data files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewritten_at: Option<i64>,
+    /// The columns that several fields of one version share. Ottla 0.1.4 pauses at these too.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub respelled: BTreeSet<i32>,
 }
 
 /// A version of a record type, as it is stored in one struct.
@@ -61,6 +72,19 @@ pub(super) struct Binding {
     /// A user dropped the column and added it again, so older rows have no values in it.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub restored: bool,
+    /// Ottla 0.1.4 removes this, which only causes warnings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relation: Option<Relation>,
+}
+
+/// What was decided about a field that resembles another one.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Relation {
+    /// It is the Protobuf field for which its column was created.
+    Same,
+    /// It has its own column on purpose.
+    Distinct,
 }
 
 /// A record field, as its schema declares it.
@@ -89,6 +113,15 @@ impl Source {
         &self.name
     }
 
+    pub fn has_number(&self) -> bool {
+        self.number.is_some()
+    }
+
+    /// Its name and its former names, as columns would have them.
+    pub fn sql_names(&self) -> impl Iterator<Item = String> {
+        [self.name()].into_iter().chain(self.former_names()).map(sql_name)
+    }
+
     /// What identifies the field within its record type.
     pub fn key(&self) -> &str {
         self.number.as_deref().unwrap_or(&self.name)
@@ -102,6 +135,15 @@ impl Source {
 
     pub fn former_names(&self) -> impl Iterator<Item = &str> {
         self.aliases.iter().map(String::as_str).filter(move |alias| *alias != self.name)
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.number.as_ref().and_then(|number| number.rsplit_once('#')) {
+            Some((message, number)) => write!(out, "{message}.{} = {number}", self.name),
+            None => out.write_str(&self.name),
+        }
     }
 }
 
@@ -127,37 +169,53 @@ impl Mapping {
         Some(slots.iter().map(|slot| self.binding(slot).map(|binding| binding.id)).collect())
     }
 
-    /// For each field of a new version, the id of the existing column that it uses. No two get the same one.
-    pub fn resolve(&self, parent: i32, record: &str, sources: &[Source]) -> Vec<Option<i32>> {
-        let mut known: Vec<Vec<&Binding>> = self
-            .versions_of(parent, record)
-            .map(|slots| slots.iter().filter_map(|slot| self.binding(slot)).collect())
-            .collect();
+    /// For each field of a new version, the id of the existing column that it uses, whatever its type.
+    pub fn resolve(
+        &self,
+        parent: i32,
+        record: &str,
+        sources: &[Source],
+        answers: Answers<'_>,
+    ) -> Result<Vec<Option<i32>>, ColumnError> {
+        let mut known: Vec<Vec<&Binding>> =
+            self.versions_of(parent, record).map(|slots| self.bindings(slots).collect()).collect();
         // A Protobuf message and an Avro record are different types, even if they have the same name.
-        let has_numbers = sources.iter().any(|source| source.number.is_some());
-        known.retain(|version| version.iter().all(|binding| binding.source.number.is_some() == has_numbers));
-        let mut found = identity::find_columns(&known, sources);
+        let has_numbers = sources.iter().any(Source::has_number);
+        known.retain(|version| version.iter().all(|binding| binding.source.has_number() == has_numbers));
+        let mut found = match has_numbers {
+            true => identity::find_numbered(&known.concat(), sources, answers)?,
+            false => identity::find_columns(&known, sources),
+        };
         // A column of other record types is shared only under the name for which it was created.
         let mut seen: BTreeSet<i32> = known.iter().flatten().map(|binding| binding.id).collect();
-        let mut shared = BTreeMap::new();
-        for binding in
-            self.fields.iter().filter(|binding| binding.parent == parent && seen.insert(binding.id))
+        let shared =
+            Vec::from_iter(self.fields.iter().filter(|it| it.parent == parent && seen.insert(it.id)));
+        identity::assign_by_name(&mut found, &shared, sources);
+        for binding in self.fields.iter().filter(|it| it.parent == parent && self.respelled.contains(&it.id))
         {
-            shared.insert((&binding.source.name, &binding.source.class), binding.id);
+            if let Some(at) = sources.iter().position(|source| source.name == binding.source.name) {
+                found[at] = Some(binding.id);
+            }
         }
-        identity::assign(&mut found, |at| shared.get(&(&sources[at].name, &sources[at].class)).copied());
-        found
+        Ok(found)
+    }
+
+    /// Whether a struct has a field with one of the names of this one, in any spelling.
+    pub fn has_similar(&self, parent: i32, source: &Source) -> bool {
+        let names = Vec::from_iter(source.sql_names());
+        let mut others = self.fields.iter().filter(|binding| binding.parent == parent);
+        others.any(|binding| binding.source.sql_names().any(|name| names.contains(&name)))
     }
 
     /// Returns the index of the field's binding to a column, which is added if necessary.
-    pub fn bind(&mut self, parent: i32, id: i32, source: Source) -> usize {
+    pub fn bind(&mut self, parent: i32, id: i32, source: Source, relation: Option<Relation>) -> usize {
         if let Some(index) =
             self.fields.iter().position(|binding| binding.id == id && binding.source == source)
         {
             return index;
         }
         let restored = self.fields.iter().any(|binding| binding.id == id && binding.restored);
-        self.fields.push(Binding { id, parent, source, restored });
+        self.fields.push(Binding { id, parent, source, restored, relation });
         self.fields.len() - 1
     }
 
@@ -176,6 +234,14 @@ impl Mapping {
             .iter()
             .filter(move |version| version.parent == parent && version.record == record)
             .map(|version| &version.fields[..])
+    }
+
+    pub fn bindings<'a>(&'a self, slots: &'a [Slot]) -> impl Iterator<Item = &'a Binding> {
+        slots.iter().filter_map(|slot| self.binding(slot))
+    }
+
+    pub fn successor(&self, id: i32) -> i32 {
+        self.former.iter().find(|former| former.id == id).map_or(id, |former| former.successor)
     }
 
     fn binding(&self, slot: &Slot) -> Option<&Binding> {

@@ -1,14 +1,17 @@
 //! The columns of a table: its Iceberg schema, and the mapping from record fields to field ids.
 //!
-//! Columns are identified by id, so users can rename and reorder them. The writer adds and widens columns, but
-//! never drops one, and never adds again one that a user has dropped. This module does no I/O.
+//! Columns are identified by id, so users can rename and reorder them. The writer adds, widens and replaces
+//! columns, but never adds again one that a user has dropped. This module does no I/O.
 
 mod branches;
+mod common;
 mod evolution;
 mod fixed;
 mod identity;
 mod mapping;
 mod names;
+mod questions;
+mod replacement;
 mod schema;
 mod shape;
 mod splits;
@@ -24,8 +27,10 @@ pub(crate) use fixed::Fixed;
 pub use fixed::INITIAL_TIMESTAMP_ID;
 use mapping::{Mapping, TOP_LEVEL};
 pub use names::sql_name;
+pub(crate) use questions::Answers;
+pub(crate) use schema::PRECISION_MAX;
 pub use schema::{Field, Primitive, Schema, Type};
-use shape::Shape;
+use shape::{Shape, needs_column};
 
 /// The table property that holds the mapping.
 pub const MAPPING_PROPERTY: &str = "ottla.columns";
@@ -42,6 +47,7 @@ pub struct Columns {
     committed: Arc<State>,
     current: Arc<State>,
     has_stored_mapping: bool,
+    is_reshaped: bool,
     /// The position of each of [`Fixed::ALL`] among the top-level columns.
     fixed: [Option<usize>; Fixed::ALL.len()],
 }
@@ -100,7 +106,13 @@ impl Columns {
             }
         }
         let state = Arc::new(State { last_id: last_column_id.max(schema.highest_id()), schema, mapping });
-        Ok(Columns { committed: state.clone(), current: state, has_stored_mapping, fixed })
+        Ok(Columns {
+            committed: state.clone(),
+            current: state,
+            has_stored_mapping,
+            is_reshaped: false,
+            fixed,
+        })
     }
 
     pub fn schema(&self) -> &Schema {
@@ -160,23 +172,50 @@ impl Columns {
     }
 
     /// Evolves the columns for a record type. A type without fields is planned as a record with one field.
-    pub(crate) fn plan(&mut self, root: &typed::Type) -> Result<StructPlan, ColumnError> {
-        let mut state = State::clone(&self.current);
-        let mut evolution = Evolution { mapping: &mut state.mapping, last_id: &mut state.last_id };
+    pub(crate) fn plan(
+        &mut self,
+        root: &typed::Type,
+        answers: Answers<'_>,
+    ) -> Result<StructPlan, ColumnError> {
         let single = [typed::Field::new(VALUE_COLUMN, root.clone())];
         let (record, fields) = match root {
             typed::Type::Record(record) => (record.name.as_str(), &record.fields[..]),
             typed::Type::Union(branches) => ("", &branches[..]),
             _ => ("", &single[..]),
         };
+        if !self.has_typed_fields() && fields.iter().any(needs_column) {
+            self.leave_plain_column(answers)?;
+        }
+        let mut state = State::clone(&self.current);
+        let mut evolution = Evolution { mapping: &mut state.mapping, last_id: &mut state.last_id, answers };
         let mut plan = evolution.plan_struct(TOP_LEVEL, &mut state.schema.fields, record, fields)?;
         if let typed::Type::Union(_) = root {
             plan.preferred = branches::preferred("", fields, &plan);
         }
+        self.is_reshaped |= state.mapping.former.len() > self.current.mapping.former.len();
         if state != *self.current {
             self.current = Arc::new(state);
         }
         Ok(plan)
+    }
+
+    /// Prepares for the first record with a schema. A stray value that has merely come before it becomes an error row.
+    fn leave_plain_column(&mut self, answers: Answers<'_>) -> Result<(), ColumnError> {
+        let PlainColumn::At(position) = self.plain_column() else { return Ok(()) };
+        let is_new = self.schema().fields[position].id > self.committed.last_id;
+        if is_new && !self.has_binary_values() {
+            let state = Arc::make_mut(&mut self.current);
+            state.schema.fields.remove(position);
+            (state.mapping.plain, self.is_reshaped) = (None, true);
+            return Ok(());
+        }
+        let name = &self.schema().fields[position].name;
+        answers.allow_split(
+            &format!(
+                "the table has values without a schema in column {name}, but the next record has a schema"
+            ),
+            "add columns for its fields, which are null in the rows without a schema",
+        )
     }
 
     /// Adds the column for values without a schema, if the table has no columns for values yet.
@@ -186,7 +225,7 @@ impl Columns {
             return false;
         }
         let state = Arc::make_mut(&mut self.current);
-        let mut evolution = Evolution { mapping: &mut state.mapping, last_id: &mut state.last_id };
+        let mut evolution = Evolution::new(&mut state.mapping, &mut state.last_id);
         let id =
             evolution.add_column(TOP_LEVEL, &mut state.schema.fields, VALUE_COLUMN, Shape::Primitive(kind));
         state.mapping.plain = Some(id);
@@ -231,9 +270,12 @@ impl Columns {
     }
 
     /// Whether the writer has filled this field of a struct in all rows whose records have a value for it.
+    /// JSON that was made from other columns does not count, since it lacks the record's order and its nulls.
     pub(crate) fn is_complete(&self, id: i32) -> bool {
         let mapping = &self.current.mapping;
-        mapping.uses(id) && !mapping.fields.iter().any(|binding| binding.id == id && binding.restored)
+        mapping.uses(id)
+            && !mapping.former.iter().any(|former| former.successor == id && former.is_flattened)
+            && !mapping.fields.iter().any(|binding| binding.id == id && binding.restored)
     }
 
     /// One of the columns without which [`Columns::open`] fails.

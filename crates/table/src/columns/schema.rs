@@ -93,6 +93,11 @@ impl Field {
 }
 
 impl Type {
+    /// The type for a message, without the fields of a struct.
+    pub(crate) fn summary(&self) -> String {
+        if let Type::Struct(_) = self { "struct".to_owned() } else { self.to_string() }
+    }
+
     pub(crate) fn children(&self) -> &[Field] {
         match self {
             Type::Primitive(_) => &[],

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::{LiveFile, Table};
 use crate::catalog::{Store, TableError};
 use crate::columns::Columns;
-use crate::data::{DataError, DataFile, Merger, read_offsets};
+use crate::data::{Conversion, DataError, DataFile, Merger, convert, read_offsets};
 
 /// Maximum size of a data file whose offsets are read.
 const FILE_BYTES_MAX: u64 = 2 << 30;
@@ -23,11 +23,29 @@ impl Table {
         path: &str,
         deleted: Vec<u64>,
     ) -> Result<Merger, TableError> {
+        self.process(path, move |contents| merger.add_except(contents, &deleted).map(|()| merger)).await
+    }
+
+    /// Gives a file these columns, and leaves out the rows at the sorted positions in `deleted`.
+    pub(crate) async fn convert_file(
+        &self,
+        file: &LiveFile,
+        columns: &Columns,
+        deleted: Vec<u64>,
+    ) -> Result<Conversion, TableError> {
+        let (columns, day) = (columns.clone(), file.day);
+        self.process(&file.path, move |contents| convert(contents, &columns, day, &deleted)).await
+    }
+
+    async fn process<T: Send + 'static>(
+        &self,
+        path: &str,
+        work: impl FnOnce(Bytes) -> Result<T, DataError> + Send + 'static,
+    ) -> Result<T, TableError> {
         let contents = self.store.require(path, None).await?;
-        let added = self.compute(move || merger.add_except(contents, &deleted).map(|()| merger)).await;
-        match added.map_err(|why| TableError::unreadable(path, why))? {
+        match self.compute(move || work(contents)).await.map_err(|why| TableError::unreadable(path, why))? {
             Err(DataError::Parquet(why)) => Err(TableError::unreadable(path, why)),
-            added => Ok(added?),
+            result => Ok(result?),
         }
     }
 

@@ -16,6 +16,8 @@ pub enum Bug {
     StaleIndex,
     UnorderedPartitions,
     IgnoredTombstoneExpiry,
+    IgnoredRollback,
+    DeletedRowsRetyped,
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ pub struct LiveFile {
     /// Including deleted rows.
     pub rows: u64,
     pub spec_id: i64,
+    pub(super) day: Option<i32>,
     pub(super) deletes: Vec<Arc<DeleteFile>>,
 }
 
@@ -114,6 +115,7 @@ impl Table {
                     bytes: entry.file.bytes,
                     rows: entry.file.rows,
                     spec_id: manifest.spec_id,
+                    day: entry.file.day,
                     path: entry.file.path,
                 });
             }

@@ -142,10 +142,19 @@ impl State {
     pub fn continues(&self, base: &State) -> bool {
         self.uuid == base.uuid
             && self.position == base.position
-            && self.column_version() == base.column_version()
+            && self.has_columns_of(base)
             && self.decoding == base.decoding
             // Deletes refer to the files and the rows of one snapshot.
             && (!self.is_upsert || self.snapshot_id() == base.snapshot_id() || Bug::IgnoredSnapshot.is_planted())
+    }
+
+    pub(crate) fn has_columns_of(&self, other: &State) -> bool {
+        self.column_version() == other.column_version()
+    }
+
+    /// Whether the current snapshot is known to be the one with this sequence number, or a descendant of it.
+    pub(crate) fn descends_from(&self, sequence_number: i64) -> bool {
+        self.linear_since <= sequence_number
     }
 
     pub(crate) fn snapshot_id(&self) -> Option<i64> {

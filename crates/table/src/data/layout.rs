@@ -84,6 +84,14 @@ impl Layout {
     }
 }
 
+/// Old rows may have nulls in a column that was made required later.
+pub(super) fn make_optional(fields: &mut [Field]) {
+    for field in fields {
+        field.required = false;
+        make_optional(field.kind.children_mut());
+    }
+}
+
 /// The error for a null in a column that a user has made required.
 pub(super) fn required_error(column: &str) -> DataError {
     DataError::Columns(ColumnError(format!(

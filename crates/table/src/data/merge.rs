@@ -12,7 +12,7 @@ use super::{DataError, DataFile};
 use crate::columns::Schema;
 
 /// The size of the uncompressed buffers at which a row group ends.
-const ROW_GROUP_BYTES: usize = 16 << 20;
+pub(super) const ROW_GROUP_BYTES: usize = 16 << 20;
 
 /// Holds the compressed output and one uncompressed row group. After an error, it must be dropped.
 pub struct Merger {

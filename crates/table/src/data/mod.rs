@@ -5,6 +5,8 @@
 
 mod batch;
 mod bounds;
+mod cast;
+mod convert;
 mod decode;
 mod deletes;
 mod encode;
@@ -23,6 +25,7 @@ use ottla_schema::typed::Reader;
 use parquet::errors::ParquetError;
 
 use crate::columns::ColumnError;
+pub use convert::{Conversion, convert};
 pub use decode::read_offsets;
 pub use deletes::{read_position_deletes, write_position_deletes};
 pub use keys::{Key, KeyedRow, read_keys};

@@ -11,7 +11,7 @@ use super::batch::Batch;
 use super::layout::{Kind, Layout, Node, required_error};
 use super::shred::{Fields, ROW_VALUES_MAX, Rejection, Shredded, Shredder};
 use super::{Content, DataError, Record};
-use crate::columns::{Columns, Fixed, PlainColumn, Primitive, StructPlan};
+use crate::columns::{Answers, Columns, Fixed, PlainColumn, Primitive, StructPlan};
 
 const NO_TIMESTAMP: i64 = -1;
 /// The years 1 to 9999, which SQL supports. Other timestamps are usually microseconds or nanoseconds.
@@ -44,6 +44,8 @@ pub(crate) struct Observed {
     pub misfit_columns: BTreeSet<String>,
     pub rounded_columns: BTreeSet<String>,
     pub merged_branches: BTreeSet<Arc<str>>,
+    /// The id of a column that has not held a valid value, and the type that the value needs.
+    pub outgrown: Option<(i32, Primitive)>,
     /// Whether the last row has got anything from its schema. `None` if it has no value, or needs no schema.
     pub last_fits: Option<bool>,
 }
@@ -161,7 +163,12 @@ impl RowBuilder {
     }
 
     /// Evolves the columns for a record type. Returns whether the schema has changed.
-    pub fn prepare(&mut self, reader: &Reader, root: &typed::Type) -> Result<bool, DataError> {
+    pub fn prepare(
+        &mut self,
+        reader: &Reader,
+        root: &typed::Type,
+        answers: Answers<'_>,
+    ) -> Result<bool, DataError> {
         if self.plans.contains_key(&reader.id()) {
             return Ok(false);
         }
@@ -169,7 +176,7 @@ impl RowBuilder {
             self.plans.clear();
         }
         let before = self.columns.clone();
-        self.plans.insert(reader.id(), self.columns.plan(root)?);
+        self.plans.insert(reader.id(), self.columns.plan(root, answers)?);
         Ok(before.schema() != self.columns.schema())
     }
 
@@ -189,6 +196,7 @@ impl RowBuilder {
                 self.observed.misfit_columns.extend(shredder.misfits.into_iter().map(|(name, _)| name));
                 self.observed.rounded_columns.extend(shredder.rounded);
                 self.observed.merged_branches.extend(shredder.merged_branches);
+                self.observed.outgrown = shredder.outgrown;
                 batch.end_rows(1);
                 return Ok(error);
             }

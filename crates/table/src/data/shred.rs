@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_schema::typed::{Decimal, Value};
 
 use super::batch::Column;
+use super::cast::{cell, push_cast};
 use super::layout::{Kind, Node};
 use crate::columns::{Plan, Primitive, StructPlan};
 
@@ -54,7 +55,9 @@ pub(super) struct Shredder<'a> {
     pub rounded: Vec<String>,
     /// The branches of unions whose value was stored in another branch.
     pub merged_branches: Vec<Arc<str>>,
-    /// Whether cells are what 0.1.3 wrote, which did not unify equal values.
+    /// The id of a column that got a null although the value is valid, and the type that the value needs.
+    pub outgrown: Option<(i32, Primitive)>,
+    /// Whether cells are what older rows may have. 0.1.3 did not unify equal values.
     is_legacy: bool,
     values_left: usize,
 }
@@ -67,6 +70,7 @@ impl<'a> Shredder<'a> {
             misfits: Vec::new(),
             rounded: Vec::new(),
             merged_branches: Vec::new(),
+            outgrown: None,
             is_legacy,
             values_left: ROW_VALUES_MAX,
         }
@@ -126,6 +130,9 @@ impl<'a> Shredder<'a> {
         fields: Fields<'_>,
         repetition: i16,
     ) -> Shredded<'n> {
+        if !plan.spellings.is_empty() {
+            return self.respelled_field(node, position, plan, fields, repetition);
+        }
         if let Some(Some((index, plan))) = plan.columns.get(position)
             && let Some(value) = fields.get(*index)
         {
@@ -134,7 +141,30 @@ impl<'a> Shredder<'a> {
         self.null(node, repetition)
     }
 
-    fn value<'n>(
+    /// A record that has different values under two spellings of a name does not fit.
+    #[cold]
+    fn respelled_field<'n>(
+        &mut self,
+        node: &'n Node,
+        position: usize,
+        plan: &StructPlan,
+        fields: Fields<'_>,
+        repetition: i16,
+    ) -> Shredded<'n> {
+        let first = plan.columns.get(position).into_iter().flatten().map(|(index, plan)| (index, plan));
+        let others =
+            plan.spellings.iter().filter(|(at, ..)| *at == position).map(|(_, index, plan)| (index, plan));
+        let mut present = first
+            .chain(others)
+            .filter_map(|(index, plan)| Some((fields.get(*index).filter(|value| !value.is_null())?, plan)));
+        match present.next() {
+            None => self.null(node, repetition),
+            Some((value, _)) if present.any(|(other, _)| other != value) => self.misfit(node, repetition),
+            Some((value, plan)) => self.value(node, plan, value, repetition),
+        }
+    }
+
+    pub fn value<'n>(
         &mut self,
         node: &'n Node,
         plan: &Plan,
@@ -153,6 +183,9 @@ impl<'a> Shredder<'a> {
                 if !is_exact && !self.rounded.contains(&node.name) && is_rounded_whole(value) {
                     self.rounded.push(node.name.clone());
                 }
+            }
+            (Kind::Primitive(kind), Plan::Cast(declared), _) => {
+                self.cast(node, kind, *declared, value.inner(), repetition)?;
             }
             // JSON Schema's `integer` and `number` may spell one value as 5, 5.0 or 0.5e1.
             (Kind::Primitive(_), Plan::Json, Value::Number(text)) if !self.is_legacy => {
@@ -185,6 +218,32 @@ impl<'a> Shredder<'a> {
                 }
             }
             _ => self.misfit(node, repetition)?,
+        }
+        Ok(())
+    }
+
+    fn cast<'n>(
+        &mut self,
+        node: &'n Node,
+        kind: Primitive,
+        declared: Option<Primitive>,
+        value: &Value<'_>,
+        repetition: i16,
+    ) -> Shredded<'n> {
+        let mut own = Column::default();
+        let rounded = match declared.map(|declared| (declared, push_primitive(&mut own, declared, value))) {
+            Some((_, None)) => return self.misfit(node, repetition),
+            // A row that is older than the column's type has what the field's own type has kept of the value.
+            Some((declared, Some(_))) if self.is_legacy => Some(cell(&own, declared, 0)),
+            _ => None,
+        };
+        let column = &mut self.columns[node.leaves.start];
+        match push_cast(column, kind, rounded.as_ref().unwrap_or(value)) {
+            Ok(()) => column.push_levels(node.levels.definition, repetition),
+            Err(needed) => {
+                self.outgrown = Some((node.id, needed));
+                self.levels(node, node.levels.definition - 1, repetition);
+            }
         }
         Ok(())
     }

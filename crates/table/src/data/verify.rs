@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use super::batch::{Batch, Column, Span};
 use super::decode::Decoder;
-use super::layout::{Kind, Layout, Leaf, Node};
+use super::layout::{Kind, Layout, Leaf, Node, make_optional};
 use super::row::{Body, Role, RowBuilder};
 use super::{Content, DataError, Record};
-use crate::columns::{ColumnError, Columns, Field, Fixed, Primitive};
+use crate::columns::{Answers, ColumnError, Columns, Fixed, Primitive};
 
 /// A row's identity, and hashes of its parts. The hash of a part is 0 if all of its columns are null.
 #[derive(Clone, Copy, Debug, Default)]
@@ -89,7 +89,7 @@ impl Verifier {
         mut body: Body<'a>,
     ) -> Result<Verdict, DataError> {
         let lacks_columns = match &body {
-            Body::Typed { reader, root, .. } => self.rows.prepare(reader, root)?,
+            Body::Typed { reader, root, .. } => self.rows.prepare(reader, root, Answers::default())?,
             Body::Tombstone | Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => false,
         };
         if lacks_columns {
@@ -218,14 +218,6 @@ impl Comparison {
             }
         }
         rows
-    }
-}
-
-/// Old rows may have nulls in a column that was made required later.
-fn make_optional(fields: &mut [Field]) {
-    for field in fields {
-        field.required = false;
-        make_optional(field.kind.children_mut());
     }
 }
 

@@ -10,7 +10,7 @@ use super::encode::OpenFile;
 use super::layout::Layout;
 use super::row::{Body, Observed, Role, RowBuilder};
 use super::{DataError, DataFile, Merger, PlainValues, Record};
-use crate::columns::{Columns, Primitive};
+use crate::columns::{Answers, Columns, Primitive};
 
 /// The size of a file's uncompressed buffers at which a row group ends.
 const ROW_GROUP_BYTES: usize = 8 << 20;
@@ -21,6 +21,9 @@ pub struct Writer {
     rows: RowBuilder,
     plain: PlainValues,
     is_partitioned: bool,
+    /// The values of `--accept`.
+    accepted: Vec<String>,
+    infers: bool,
     /// The layout of the current schema. It is built when a row needs it.
     layout: Option<Arc<Layout>>,
     days: BTreeMap<Option<i32>, Day>,
@@ -39,6 +42,8 @@ impl Writer {
             rows: RowBuilder::new(columns),
             plain,
             is_partitioned: true,
+            accepted: Vec::new(),
+            infers: false,
             layout: None,
             days: BTreeMap::new(),
             memory: 0,
@@ -48,6 +53,11 @@ impl Writer {
     /// Unless the table is partitioned by day, all rows go to one file, in the order in which they are pushed.
     pub fn partitioned(self, is_partitioned: bool) -> Writer {
         Writer { is_partitioned, ..self }
+    }
+
+    /// Sets what decides the changes of a schema that are in doubt.
+    pub fn answering(self, accepted: &[String], infers: bool) -> Writer {
+        Writer { accepted: accepted.to_vec(), infers, ..self }
     }
 
     /// Adds exactly one row, and returns its `kafka_error`.
@@ -71,7 +81,10 @@ impl Writer {
         role: Role,
     ) -> Result<Option<String>, DataError> {
         let has_evolved = match body {
-            Body::Typed { reader, root, .. } => self.rows.prepare(reader, root)?,
+            Body::Typed { reader, root, value, .. } => {
+                let inferred_from = self.infers.then_some(value);
+                self.rows.prepare(reader, root, Answers { accepted: Some(&self.accepted), inferred_from })?
+            }
             Body::Plain(_) => self.rows.columns.add_plain_column(match self.plain {
                 PlainValues::Text => Primitive::String,
                 PlainValues::Binary => Primitive::Binary,
@@ -92,6 +105,9 @@ impl Writer {
             day.earlier.push(outdated.finish(None)?.bytes);
         }
         let error = self.rows.append(layout, &mut day.file.batch, record, body, role)?;
+        if let Some((id, kind)) = self.rows.observed.outgrown.take() {
+            self.rows.columns.outgrow(id, kind);
+        }
         if day.file.batch.memory >= ROW_GROUP_BYTES {
             day.file.end_row_group()?;
         }
@@ -119,6 +135,13 @@ impl Writer {
         let mut merger = Merger::new(self.columns().schema(), number)?;
         day.earlier.into_iter().chain([file.bytes]).try_for_each(|part| merger.add(part))?;
         merger.finish().map(Some)
+    }
+
+    /// Returns the columns to commit instead of the rows, if the rows have to be read again after that.
+    pub fn reshaped_columns(&self) -> Option<Columns> {
+        let mut columns = self.columns().clone();
+        columns.merge_new_splits();
+        columns.is_reshaped().then_some(columns)
     }
 
     pub(crate) fn observed(&self) -> &Observed {

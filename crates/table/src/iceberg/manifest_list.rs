@@ -44,6 +44,8 @@ pub struct Manifest {
     pub spec_id: i64,
     pub has_deletes: bool,
     pub sequence_number: i64,
+    /// The lowest sequence number of its live files.
+    pub min_sequence_number: i64,
     pub snapshot_id: i64,
     pub added_files: u64,
     /// Added and existing files.
@@ -103,6 +105,7 @@ impl Manifest {
             spec_id: manifest.field(502).long()?,
             has_deletes: manifest.field(517).long()? != 0,
             sequence_number: manifest.field(515).long()?,
+            min_sequence_number: manifest.field(516).long()?,
             snapshot_id: manifest.field(503).long()?,
             added_files,
             live_files: added_files + manifest.field(505).count()?,

@@ -208,7 +208,10 @@ impl Table {
         }
         let has_deleted_rows =
             removed.iter().any(|entry| deletes.iter().any(|it| it.may_apply(entry, self.state.spec_id)));
+        // A merge drops the former columns of the files that a rollback has restored.
+        let has_former = removed.iter().any(|it| it.sequence_number < self.state.columns.rewritten_at());
         if groups.is_empty()
+            || has_former
             || removed.len() != inputs.len() && !Bug::RemovedFilesMerged.is_planted()
             || has_deleted_rows && !Bug::DeletedRowsMerged.is_planted()
         {

@@ -1,14 +1,17 @@
 //! Keeps a table fast and small: the `expiry` of snapshots, the `merge` of files and manifests by their
 //! `size_classes`, and the deletion of `orphans`. An upsert table gets a `rewrite` instead of a merge.
+//! The writer calls `retype` when a column's type changes.
 
 mod expiry;
 mod merge;
 mod orphans;
+mod retype;
 mod rewrite;
 mod size_classes;
 
 use std::sync::{MutexGuard, PoisonError};
 
+pub(crate) use self::retype::{ROLLED_BACK, Retyping};
 use crate::catalog::TableError;
 use crate::commit::{DAY_MS, Table};
 

@@ -35,6 +35,10 @@ impl Table {
         let _permit = self.warehouse.merges.clone().acquire_owned().await;
         let _exclusive = self.rewriting.clone().lock_owned().await;
         self.refresh().await?;
+        // A merge would drop the former columns, whose values the writer has yet to convert.
+        if self.has_former_files().await? {
+            return Ok(false);
+        }
         let files = self.scan().await?;
         let mut groups = self.plan_rewrite(&files).await?.into_iter();
         let (mut replacement, mut bytes) = (Replacement::default(), 0);

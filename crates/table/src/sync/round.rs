@@ -9,6 +9,7 @@ use super::remembered::Remembered;
 use super::turn::Turn;
 use super::upserting::Upserting;
 use crate::catalog::TableError;
+use crate::columns::Columns;
 use crate::commit::{Append, Table};
 use crate::data::Writer;
 use crate::position::Position;
@@ -41,6 +42,8 @@ pub(super) struct Round {
     pub file_bytes: usize,
     /// What has happened to the rows of an upsert table.
     pub changes: RowChanges,
+    /// The columns that the table must get before the remaining records can be written.
+    pub reshaped: Option<Columns>,
 }
 
 impl Round {
@@ -57,6 +60,7 @@ impl Round {
             remaining,
             file_bytes: 0,
             changes: RowChanges::default(),
+            reshaped: None,
         }
     }
 
@@ -85,7 +89,8 @@ impl Round {
         let (began, mut has_backlog) = (Instant::now(), false);
         let mut writer =
             Writer::new(self.append.base.columns.clone(), self.remembered.decoding.current.plain_values())
-                .partitioned(self.append.base.is_partitioned());
+                .partitioned(self.append.base.is_partitioned())
+                .answering(&shared.options.accepted, self.remembered.decoding.current.infers());
         while !self.remaining.is_empty() && !shared.is_out_of_time() {
             let mut turn = Turn::begin(shared, topic, table, &mut writer, self, has_backlog).await;
             match upserting.as_deref_mut() {
@@ -96,6 +101,11 @@ impl Round {
             if let Err(error) = turn.finish(table, upserter, self).await {
                 self.error = Some(error);
                 self.remaining.clear();
+            }
+            if self.reshaped.is_some() {
+                // The earlier turns are committed first, and the next round begins with these records.
+                self.reshaped.take_if(|_| has_backlog);
+                break;
             }
             has_backlog = true;
             if self.file_bytes >= COMMIT_BYTES

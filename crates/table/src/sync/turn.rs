@@ -317,6 +317,10 @@ impl<'a> Turn<'a> {
     ) -> Result<(), TableError> {
         self.failure.take().map_or(Ok(()), Err)?;
         self.check_schema_source()?;
+        if let Some(columns) = self.writer.reshaped_columns() {
+            (round.reshaped, round.remaining, round.error) = (Some(columns), self.ends, None);
+            return Ok(());
+        }
         let mut files = Vec::new();
         while let Some(file) = self.writer.take_file()? {
             let write = Box::pin(with_retries(|| table.write(&file)));

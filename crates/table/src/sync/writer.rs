@@ -18,6 +18,7 @@ use super::{EventKind, Shared, consent};
 use crate::catalog::TableError;
 use crate::commit::{Opening, Outcome, Table};
 use crate::continuity::{Survey, check_complete, is_same_topic};
+use crate::maintenance::Retyping;
 use crate::position::{Position, UpsertNotes};
 use crate::source::{Bounds, SourceTopic};
 use crate::upsert::{RowChanges, check_keys, check_tombstones};
@@ -48,6 +49,10 @@ pub(super) struct TableWriter {
     /// A commit that has failed or whose outcome is unknown. It is repeated with the same data files, so
     /// that a lasting failure does not fill the store.
     pending: Option<Round>,
+    /// A rewrite of all files that is due, or has failed.
+    retyping: Option<Box<Retyping>>,
+    /// The last snapshot that was found to need no such rewrite.
+    converted_snapshot: Option<i64>,
     refusal: consent::Refusal,
     /// With `--once`, the end of each partition when it was first seen.
     ends: BTreeMap<i32, i64>,
@@ -83,6 +88,8 @@ impl TableWriter {
             loaded_at: None,
             is_checked: false,
             pending: None,
+            retyping: None,
+            converted_snapshot: None,
             refusal: None,
             ends: BTreeMap::new(),
             next_partition: 0,
@@ -135,6 +142,12 @@ impl TableWriter {
         if self.loaded_at.is_none_or(|at| at.elapsed() >= REFRESH_INTERVAL) {
             self.load(name).boxed().await?;
         }
+        if self.retyping.is_none() {
+            self.retyping = self.due_retyping().boxed().await?;
+        }
+        if self.retyping.is_some() {
+            return self.retype(name).boxed().await;
+        }
         let surveyed_ms = if shared.options.is_once { self.started_ms } else { self.now_ms() };
         if self.is_checked
             && !shared.options.is_once
@@ -180,6 +193,16 @@ impl TableWriter {
             round.read(&shared, &topic, self.table(), None).boxed().await;
         }
         self.next_partition = round.remaining.front().map_or(0, |(partition, _)| *partition);
+        if let Some(columns) = round.reshaped.take() {
+            if columns.replacements().is_empty() {
+                round.append.columns = columns.change_with(Vec::new());
+                return self.commit(name, round).await;
+            }
+            let retyping = Box::new(Retyping::new(state, columns));
+            self.table().check_size(&retyping, &shared.options.accepted).boxed().await?;
+            self.retyping = Some(retyping);
+            return Ok(Step { has_more: true, ..Step::default() });
+        }
         if state.position.as_ref() == Some(&round.append.position) && !round.changes_decoding() {
             if round.error.is_some() {
                 self.loaded_at = None;
@@ -191,6 +214,37 @@ impl TableWriter {
             });
         }
         self.commit(name, round).await
+    }
+
+    /// A rewrite that no record has caused: the user has asked for it, or has rolled back an earlier one.
+    async fn due_retyping(&mut self) -> Result<Option<Box<Retyping>>, TableError> {
+        let shared = self.shared.clone();
+        let (table, accepted) = (self.table(), &shared.options.accepted);
+        let mut retyping = Retyping::new(table.state(), table.state.columns.clone());
+        if !accepted.is_empty() && accepted.contains(&table.state.merge_id()) {
+            retyping.columns.merge_splits();
+        }
+        if !retyping.columns.is_reshaped() {
+            let snapshot_id = table.state.snapshot_id();
+            if self.converted_snapshot == snapshot_id || !self.table().has_former_files().await? {
+                self.converted_snapshot = snapshot_id;
+                return Ok(None);
+            }
+            self.table().check_size(&retyping, accepted).await?;
+        }
+        Ok(Some(Box::new(retyping)))
+    }
+
+    async fn retype(&mut self, topic: &str) -> Result<Step, TableError> {
+        let (Some(table), Some(retyping)) = (&mut self.table, &mut self.retyping) else {
+            unreachable!("the table has been loaded, and a rewrite is due")
+        };
+        let _no_rewrites = table.exclude_rewrites().await?;
+        if table.retype(retyping).await? {
+            self.shared.note(topic, format!("rewrote the table's files, because {}", retyping.reason()));
+        }
+        self.retyping = None;
+        Ok(Step { has_advanced: true, has_more: true, error: None })
     }
 
     async fn read_changes(
@@ -380,8 +434,7 @@ impl TableWriter {
             self.shared.note(topic, note);
         }
         for warning in warnings::of(&state) {
-            let is_news = !before.contains(&warning) || (warning.is_repeated && round.rows > 0);
-            if is_news && self.warned.insert(warning.subject) {
+            if !before.contains(&warning) && self.warned.insert(warning.subject) {
                 self.shared.note(topic, warning.text);
             }
         }

@@ -4,6 +4,7 @@ mod altered;
 mod evolution;
 mod files;
 mod renames;
+mod retyping;
 mod values;
 mod verify;
 
@@ -93,12 +94,29 @@ struct Table {
     stored: (Schema, i32, Option<String>),
     /// The typed records, by offset.
     records: Vec<(RecordType, Vec<u8>)>,
+    /// The number of these that are in `files`.
+    committed: usize,
+    /// For a question, the suffix of the id that the user accepts.
+    answer: fn(&str) -> Option<&'static str>,
+    accepted: Vec<String>,
+    infers: bool,
+    rewrites: usize,
 }
 
 impl Table {
     fn new() -> Table {
         let writer = Writer::new(Columns::open(Schema::initial(), 0, None).unwrap(), PlainValues::Text);
-        Table { writer, files: Vec::new(), stored: (Schema::initial(), 0, None), records: Vec::new() }
+        Table {
+            writer,
+            files: Vec::new(),
+            stored: (Schema::initial(), 0, None),
+            records: Vec::new(),
+            committed: 0,
+            answer: |_| None,
+            accepted: Vec::new(),
+            infers: false,
+            rewrites: 0,
+        }
     }
 
     fn push(&mut self, kind: &RecordType, json: &str) -> Option<String> {
@@ -107,8 +125,59 @@ impl Table {
 
     fn push_bytes(&mut self, kind: &RecordType, body: &[u8]) -> Option<String> {
         let record = Record { offset: self.records.len() as i64, ..kind.record(body) };
+        let error = self.write(&record).unwrap();
         self.records.push((kind.clone(), body.to_vec()));
-        self.writer.push(&record).unwrap()
+        error
+    }
+
+    /// Like `sync`, it reads the uncommitted records again after a rewrite or an answer.
+    fn write(&mut self, record: &Record<'_>) -> Result<Option<String>, String> {
+        loop {
+            match (
+                self.writer.push(record).map_err(|error| error.to_string()),
+                self.writer.reshaped_columns(),
+            ) {
+                (Ok(error), None) => return Ok(error),
+                (Ok(_), Some(columns)) => self.rewrite(columns),
+                (Err(question), _) => {
+                    let suffix = (self.answer)(&question).ok_or(&question)?;
+                    self.accepted
+                        .push(format!("{}{suffix}", &question.split("--accept ").nth(1).unwrap()[..8]));
+                }
+            }
+            self.restart();
+            for (offset, (kind, body)) in self.records.iter().enumerate().skip(self.committed) {
+                self.writer.push(&Record { offset: offset as i64, ..kind.record(body) }).unwrap();
+            }
+        }
+    }
+
+    fn rewrite(&mut self, mut columns: Columns) {
+        let mut files = Vec::new();
+        while let Some(file) = self.files.get(files.len()) {
+            match convert(file.clone(), &columns, Some(0), &[]).unwrap() {
+                Conversion::Done(file) => files.push(file.bytes),
+                Conversion::Outgrown(id, kind) => {
+                    columns.outgrow(id, kind);
+                    files.clear();
+                }
+            }
+        }
+        self.files = files;
+        self.rewrites += usize::from(!columns.replacements().is_empty());
+        self.store(&columns);
+    }
+
+    fn store(&mut self, columns: &Columns) {
+        if let Some(change) = columns.change() {
+            self.stored =
+                (change.schema.unwrap_or(self.stored.0.clone()), change.last_column_id, Some(change.mapping));
+        }
+    }
+
+    fn restart(&mut self) {
+        self.writer =
+            Writer::new(self.open().unwrap(), PlainValues::Text).answering(&self.accepted, self.infers);
     }
 
     fn open(&self) -> Result<Columns, ColumnError> {
@@ -118,18 +187,16 @@ impl Table {
     /// Stores the rows and columns, and restarts the writer.
     fn commit(&mut self) {
         self.files.extend(self.writer.take_file().unwrap().map(|file| file.bytes));
-        if let Some(change) = self.writer.columns().change() {
-            self.stored =
-                (change.schema.unwrap_or(self.stored.0.clone()), change.last_column_id, Some(change.mapping));
-        }
-        self.writer = Writer::new(self.open().unwrap(), PlainValues::Text);
+        self.committed = self.records.len();
+        self.store(&self.writer.columns().clone());
+        self.restart();
     }
 
     /// Changes the schema as another engine would.
     fn alter(&mut self, change: impl FnOnce(&mut Vec<Field>)) {
         self.commit();
         change(&mut self.stored.0.fields);
-        self.writer = Writer::new(self.open().unwrap(), PlainValues::Text);
+        self.restart();
     }
 
     fn columns(&self) -> String {

@@ -5,7 +5,12 @@ use super::*;
 /// Writes a row for each version, and again after a restart. `R b<a=1` is the Avro record `R` whose field `b`
 /// has the alias `a` and the value 1. `M b#2=1` is a Protobuf message whose field has the number 2.
 fn write(versions: &[&str]) -> Vec<String> {
-    let mut table = Table::new();
+    // The user knows that a Protobuf field is renamed, but never renumbered.
+    let answer = |question: &str| {
+        let numbers = Vec::from_iter(question.split(" = ").skip(1).map(|rest| &rest[..1]));
+        Some(if numbers[0] == numbers[1] { "-same" } else { "-new" })
+    };
+    let mut table = Table { answer, ..Table::new() };
     for version in versions {
         let (record, fields) = version.split_once(' ').unwrap();
         let (mut declared, mut values) = (Vec::new(), Vec::new());
@@ -74,8 +79,8 @@ fn an_alias_is_ignored_if_another_version_has_both_names() {
 }
 
 #[test]
-fn a_later_alias_does_not_move_stored_versions() {
-    assert_eq!(write(&["R a=1", "R b=1", "R b<a=1"]), ["a=1", "b=1", "b=1"]);
+fn a_later_alias_merges_the_columns_of_both_names() {
+    assert_eq!(write(&["R a=1", "R b=1", "R b<a=1"]), ["a=1"; 3]);
 }
 
 #[test]

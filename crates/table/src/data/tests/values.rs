@@ -85,17 +85,6 @@ fn equal_values_give_equal_cells_in_any_branch() {
 }
 
 #[test]
-fn only_a_field_with_several_columns_causes_a_warning() {
-    let mut table = Table::new();
-    table.push(&avro(&[("n", "int"), ("aB", "int"), ("a_b", "int")]), r#"{"n":1,"aB":1,"a_b":1}"#);
-    table.push(&avro(&[("n", "long"), ("more", "int")]), r#"{"n":1,"more":1}"#);
-    assert!(crate::warnings::of_columns(table.writer.columns()).is_empty());
-    table.push(&avro(&[("n", "string")]), r#"{"n":"1"}"#);
-    let warnings = crate::warnings::of_columns(table.writer.columns());
-    assert!(matches!(&warnings[..], [only] if only.text.ends_with("n (long), n_2 (string)")));
-}
-
-#[test]
 fn large_numbers_are_exact_or_errors() {
     let (mut table, kind) = (Table::new(), avro(&[("n", &decimal(4, 2))]));
     assert!(table.push_bytes(&kind, &unscaled(-9999)).is_none());

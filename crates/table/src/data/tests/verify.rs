@@ -71,11 +71,14 @@ fn rows_with_the_rules_of_0_1_3_match() {
         (Record { value: Some(envelope), ..PLAIN }, Body::Plain(envelope)),
     ] {
         let mut table = Table::new();
-        [PLAIN, small, misfit].iter().for_each(|record| drop(table.writer.push(record).unwrap()));
+        table.writer.push(&PLAIN).unwrap();
+        table.commit();
+        table.answer = |_| Some("");
+        [small, misfit].iter().for_each(|record| drop(table.write(record).unwrap()));
         table.commit();
         let mut rows = RowBuilder::new(table.open().unwrap());
         rows.is_legacy = true;
-        rows.prepare(&union.reader, union.reader.root()).unwrap();
+        rows.prepare(&union.reader, union.reader.root(), Default::default()).unwrap();
         let layout = Arc::new(Layout::new(&table.stored.0.fields).unwrap());
         let mut file = OpenFile::new(layout.clone());
         rows.append(&layout, &mut file.batch, &record, &body, Role::Appended).unwrap();

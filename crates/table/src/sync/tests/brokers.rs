@@ -111,7 +111,8 @@ impl Topic {
                 let mut last = None;
                 for (serial, record) in serials.clone().map(|serial| (serial, &self.records[serial])) {
                     if record.is_in_log() {
-                        let (key, value) = (format!("key-{}", record.key), value(serial));
+                        let (key, value) =
+                            (format!("key-{}", record.key), value(serial, self.amount(serial)));
                         let value = (!record.is_tombstone).then_some(value.as_bytes());
                         builder
                             .append_at(
@@ -133,11 +134,19 @@ impl Topic {
 }
 
 /// An envelope of Kafka Connect, which has a schema but needs no registry.
-fn value(serial: usize) -> String {
+fn value(serial: usize, amount: Option<(&str, String)>) -> String {
     let (mut fields, mut cells) = (Vec::new(), Vec::new());
     for name in ["serial".to_owned()].into_iter().chain(column_name(serial)) {
         fields.push(format!(r#"{{"field":"{name}","type":"int64"}}"#));
         cells.push(format!(r#""{name}":{serial}"#));
+    }
+    if let Some((kind, text)) = amount {
+        fields.push(format!(r#"{{"field":"amount","type":"{kind}"}}"#));
+        cells.push(if kind == "string" {
+            format!(r#""amount":"{text}""#)
+        } else {
+            format!(r#""amount":{text}"#)
+        });
     }
     let (fields, cells) = (fields.join(","), cells.join(","));
     format!(r#"{{"schema":{{"type":"struct","name":"Order","fields":[{fields}]}},"payload":{{{cells}}}}}"#)

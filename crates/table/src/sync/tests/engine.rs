@@ -31,6 +31,8 @@ impl Contents {
         let (choice, head) = (self.below(usize::MAX), self.table().current_id());
         println!("{operation:?} on {head:?}");
         match operation {
+            // It would drop the former column, which the manual warns of.
+            Operation::Compact if self.hides_amounts(&current) => {}
             Operation::Compact => {
                 let schema = Schema::from_json(self.table().schemas.last().unwrap()).unwrap();
                 let mut days = BTreeMap::new();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::basic::{Repetition, Type as Physical};
-use parquet::data_type::{BoolType, DataType, Int32Type, Int64Type};
+use parquet::data_type::{BoolType, ByteArrayType, DataType, DoubleType, Int32Type, Int64Type};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::reader::{FileReader as _, RowGroupReader, SerializedFileReader};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
@@ -19,6 +19,8 @@ pub struct Row {
     pub serial: usize,
     /// The field id of the column that only this record has.
     pub column_id: Option<i32>,
+    /// The field id of the column `amount`, and the cell as text.
+    pub amount: Option<(i32, String)>,
 }
 
 pub fn read_rows(file: Bytes) -> Vec<Row> {
@@ -38,7 +40,20 @@ pub fn read_rows(file: Bytes) -> Vec<Row> {
                 offset,
                 serial: serial as usize,
                 column_id: None,
+                amount: None,
             });
+        }
+        if let Some(at) = columns.iter().position(|column| column.name() == "amount") {
+            let cells: Vec<String> = match columns[at].physical_type() {
+                Physical::INT64 => values::<Int64Type>(&*group, at).iter().map(i64::to_string).collect(),
+                Physical::DOUBLE => values::<DoubleType>(&*group, at).iter().map(f64::to_string).collect(),
+                _ => values::<ByteArrayType>(&*group, at)
+                    .iter()
+                    .map(|it| it.as_utf8().unwrap().to_owned())
+                    .collect(),
+            };
+            let id = columns[at].self_type().get_basic_info().id();
+            rows[first..].iter_mut().zip(cells).for_each(|(row, cell)| row.amount = Some((id, cell)));
         }
         for (index, column) in columns.iter().enumerate().filter(|(_, it)| it.name().starts_with("field_")) {
             // Such a cell repeats the serial number.

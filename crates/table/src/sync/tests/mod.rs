@@ -7,6 +7,7 @@ mod files;
 mod oracle;
 mod pauses;
 mod process;
+mod retyping;
 mod seeds;
 mod topic;
 mod user;
@@ -189,7 +190,9 @@ fn a_lost_commit_is_rolled_back_and_expired() {
 
 #[test]
 fn planted_bugs_are_detected() {
-    let cases: [(Bug, fn()); 14] = [
+    let cases: [(Bug, fn()); 16] = [
+        (Bug::IgnoredRollback, retyping::another_engine_at_any_step),
+        (Bug::DeletedRowsRetyped, retyping::another_engine_at_any_step),
         (Bug::IgnoredPosition, || seeds::search(Mode::Append)),
         (Bug::TrustedProperty, || seeds::search(Mode::Append)),
         (Bug::RemovedFilesMerged, || seeds::search(Mode::Append)),

@@ -46,6 +46,8 @@ pub struct Checked {
     pub files: BTreeSet<String>,
     /// The rows that another engine has deleted in this snapshot or its ancestors.
     deleted: BTreeSet<usize>,
+    /// The field ids under which the files have the column `amount`.
+    amount_ids: BTreeSet<i32>,
 }
 
 pub struct LiveData {
@@ -131,8 +133,35 @@ impl Contents {
         // A writer may commit what it has read before the topic's last break.
         self.check_rows(&checked, &Vec::from_iter((0..=self.topic.breaks).rev()));
         self.check_totals(&checked, &summary);
+        assert!(
+            self.oracle().was_rolled_back || !self.hides_amounts(&checked),
+            "violation: a file was not rewritten"
+        );
         self.snapshots_count += 1;
         self.oracle().snapshots.insert(snapshot.snapshot_id, Arc::new(checked));
+    }
+
+    /// Whether a query finds null in `amount`, because a file has the column with an earlier type.
+    pub fn hides_amounts(&self, checked: &Checked) -> bool {
+        let fields = self.metadata.as_ref().unwrap().schemas.last().unwrap()["fields"].as_array().unwrap();
+        checked.amount_ids.iter().any(|id| fields.iter().all(|it| it["id"] != *id || it["name"] != "amount"))
+    }
+
+    /// Whether a writer has stored a file whose column `amount` the table does not have yet. It is true only once
+    /// for each file.
+    pub fn is_rewriting(&mut self) -> bool {
+        let file = self.last_data_file.take().and_then(|url| self.files.get(&url));
+        let row = file.and_then(|(contents, _)| read_rows(contents.clone()).pop());
+        let id = row.and_then(|row| row.amount).map(|(id, _)| id);
+        self.current().is_some_and(|it| !it.amount_ids.is_empty()) && id > Some(self.table().last_column_id)
+    }
+
+    /// How often the column `amount` has been replaced.
+    pub fn rewrites(&self) -> usize {
+        let schemas = self.metadata.iter().flat_map(|table| &table.schemas);
+        let fields = schemas.flat_map(|schema| schema["fields"].as_array().unwrap());
+        let ids = fields.filter(|field| field["name"] == "amount").map(|field| field["id"].as_i64());
+        BTreeSet::from_iter(ids).len().saturating_sub(1)
     }
 
     /// The table must match the topic as it is now.
@@ -142,6 +171,7 @@ impl Contents {
         let expected = Vec::from_iter(self.topic.partitions.iter().map(|partition| partition.end()));
         assert_eq!(ends, expected, "violation: the table is incomplete");
         self.check_rows(&current, &[self.topic.breaks]);
+        assert!(!self.hides_amounts(&current), "violation: a rollback has hidden values");
         if !self.has_catalog {
             let hint = &self.files["/lake/orders/metadata/version-hint.text"].0;
             assert_eq!(*hint, self.version.to_string(), "violation: readers see an old version");
@@ -340,6 +370,13 @@ impl Contents {
                 let field = row.column_id.and_then(|id| fields.iter().find(|field| field["id"] == id));
                 let name = field.and_then(|field| field["name"].as_str());
                 assert_eq!(name, column_name(serial).as_deref(), "violation: wrong column");
+                let (amount_id, amount) = row.amount.clone().unzip();
+                assert_eq!(
+                    amount,
+                    self.topic.amount(serial).map(|(_, text)| text),
+                    "violation: wrong amount"
+                );
+                checked.amount_ids.extend(amount_id);
                 if !file.deleted.contains(&position) {
                     let other = checked.rows.insert(serial, (checked.data.len(), position));
                     assert!(other.is_none(), "violation: record {serial} has two rows");

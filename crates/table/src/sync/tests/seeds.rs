@@ -41,6 +41,8 @@ struct Plan {
     /// Whether another engine deletes rows and rolls back.
     has_user_changes: bool,
     rare_events: &'static [Event],
+    /// See [`super::topic::Topic::type_changes`].
+    type_changes: Option<[usize; 2]>,
 }
 
 impl Plan {
@@ -50,6 +52,7 @@ impl Plan {
             mode: if seed % 4 == 3 { Mode::Upsert } else { Mode::Append },
             has_catalog: !seed.is_multiple_of(3),
             has_user_changes,
+            type_changes: (seed % 7 < 4).then_some([10, 28]),
             rare_events: match seed % 5 {
                 0 => &[AddedPartition],
                 1 => &[AddedPartition, Compaction, Compaction],
@@ -67,6 +70,7 @@ fn simulate(seed: u64) -> Arc<World> {
     println!("seed {seed}: {plan:?}");
     let world = World::new(plan.mode, plan.has_catalog, seed);
     world.get().is_concurrent = true;
+    world.get().topic.type_changes = plan.type_changes;
     (0..3).for_each(|_| world.get().produce(2, false));
     let mut writers = [(sync(&world), 0), (sync(&world), 0)];
     // In one step. Loading the index of an upsert table takes many.
@@ -91,6 +95,11 @@ fn simulate(seed: u64) -> Arc<World> {
             }
             42..55 => world.get().happen(HARMLESS_EVENTS[choice % HARMLESS_EVENTS.len()]),
             55..57 => world.get().happen(plan.rare_events[choice % plan.rare_events.len()]),
+            // A kill between the files of a rewrite and its commit.
+            57..90 if plan.type_changes.is_some() && world.get().is_rewriting() => {
+                world.get().killed_rewrites += 1;
+                writers = [(sync(&world), 0), (sync(&world), 0)];
+            }
             _ if step >= *frozen_until && (0..=choice % requests_max).any(|_| advance(writer)) => {
                 *writer = sync(&world)
             }
@@ -134,10 +143,15 @@ fn seeded_faults_leave_exact_rows() {
     let only = std::env::var("OTTLA_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
     let seeds = only.map_or(0..by_tier(24, 1000), |seed| seed..seed + 1);
     let (next, snapshots) = (AtomicU64::new(seeds.start), AtomicU64::new(0));
+    let killed_rewrites = AtomicU64::new(0);
     let run = || {
         let mine = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         let failed = mine.take_while(|seed| seeds.contains(seed)).filter(|seed| {
-            let count = std::panic::catch_unwind(|| simulate(*seed).get().snapshots_count);
+            let count = std::panic::catch_unwind(|| {
+                let world = simulate(*seed);
+                killed_rewrites.fetch_add(world.get().killed_rewrites, Ordering::Relaxed);
+                world.get().snapshots_count
+            });
             count.map(|count| snapshots.fetch_add(count, Ordering::Relaxed)).is_err()
         });
         Vec::from_iter(failed.take(10))
@@ -148,7 +162,13 @@ fn seeded_faults_leave_exact_rows() {
         Vec::from_iter(threads.into_iter().flat_map(|thread| thread.join().unwrap()))
     });
     assert!(failed.is_empty(), "repeat these with OTTLA_SEED: {failed:?}");
-    println!("{} seeds, {} snapshots", seeds.count(), snapshots.into_inner());
+    let killed_rewrites = killed_rewrites.into_inner();
+    assert!(only.is_some() || killed_rewrites > 0, "no writer was killed during a rewrite");
+    println!(
+        "{} seeds, {} snapshots, {killed_rewrites} killed rewrites",
+        seeds.count(),
+        snapshots.into_inner()
+    );
 }
 
 #[test]

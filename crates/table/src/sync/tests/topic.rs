@@ -93,6 +93,8 @@ pub struct Topic {
     pub has_retention: bool,
     pub has_compaction: bool,
     pub fails_next_request: bool,
+    /// If records have the field `amount`: the serial numbers from which it may be a double, and a string.
+    pub type_changes: Option<[usize; 2]>,
 }
 
 impl Default for Topic {
@@ -105,6 +107,7 @@ impl Default for Topic {
             has_retention: false,
             has_compaction: false,
             fails_next_request: false,
+            type_changes: None,
         }
     }
 }
@@ -234,6 +237,16 @@ impl Contents {
 }
 
 impl Topic {
+    /// The Connect type and the text of a record's `amount`. Some producers keep the first type.
+    pub fn amount(&self, serial: usize) -> Option<(&'static str, String)> {
+        let [double, string] = self.type_changes?;
+        Some(match serial {
+            _ if serial < double || serial.is_multiple_of(3) => ("int64", serial.to_string()),
+            _ if serial < string => ("double", format!("{serial}.5")),
+            _ => ("string", format!("about {serial}")),
+        })
+    }
+
     /// Ends all faults, and commits the open transactions.
     pub fn heal(&mut self) {
         self.fails_next_request = false;

@@ -77,6 +77,9 @@ pub struct Contents {
     pub transferred_bytes: usize,
     /// How many the oracle has checked, in all tables.
     pub snapshots_count: u64,
+    /// The data file that was written last.
+    pub last_data_file: Option<String>,
+    pub killed_rewrites: u64,
 }
 
 impl Contents {
@@ -94,6 +97,9 @@ impl Contents {
 
     pub fn put(&mut self, url: &str, contents: Bytes) {
         self.transferred_bytes += contents.len();
+        if url.ends_with(".parquet") && !url.ends_with("-deletes.parquet") {
+            self.last_data_file = Some(url.to_owned());
+        }
         self.files.insert(url.to_owned(), (contents, self.now_ms));
     }
 
