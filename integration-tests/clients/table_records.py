@@ -113,7 +113,6 @@ OLD_ORDER = record(
     orderId="int",
     weight="float",
     total=logical("bytes", "decimal", precision=9, scale=2),
-    code="int",
     address=record("Address", city="string"),
     removed="string",
     buyer="string",
@@ -123,7 +122,6 @@ NEW_ORDER = record(
     orderId="long",
     weight="double",
     total=logical("bytes", "decimal", precision=24, scale=2),
-    code="string",
     address=record("Address", floor="int", city="string"),
     note="string",
 )
@@ -131,15 +129,39 @@ NEW_ORDER["fields"].append({"name": "customer", "type": "string", "aliases": ["b
 
 
 def old_order(n: int) -> Encoded:
-    same = {"weight": n / 4, "total": Decimal(f"{n - 9}.50"), "code": n, "address": {"city": "Brno"}}
+    same = {"weight": n / 4, "total": Decimal(f"{n - 9}.50"), "address": {"city": "Brno"}}
     same |= {"removed": "r", "buyer": f"b{n}"}
     return avro(OLD_ORDER, same | {"orderId": -n}), same | {"order_id": -n, "kafka_record_type": "Order"}
 
 
 def new_order(n: int) -> Encoded:
     same = {"weight": n + 0.1, "total": Decimal(f"{n << 60}.01"), "address": {"city": "Linz", "floor": n}, "note": "n"}
-    value = avro(NEW_ORDER, same | {"orderId": n << 32, "code": f"c{n}", "customer": f"b{n}"})
-    return value, same | {"order_id": n << 32, "code_2": f"c{n}", "buyer": f"b{n}", "kafka_record_type": "Order"}
+    value = avro(NEW_ORDER, same | {"orderId": n << 32, "customer": f"b{n}"})
+    return value, same | {"order_id": n << 32, "buyer": f"b{n}", "kafka_record_type": "Order"}
+
+
+def price_type(scale: int, code: str) -> dict[str, Any]:
+    return record(
+        "Price",
+        amount=logical("bytes", "decimal", precision=9, scale=scale),
+        codes={"type": "array", "items": code},
+        item=record("Item", code=code, name="string"),
+    )
+
+
+OLD_PRICE, NEW_PRICE = price_type(2, "int"), price_type(3, "string")
+
+
+def old_price(n: int) -> Encoded:
+    """The row is what the table has after it has been rewritten for `new_price`."""
+    value = {"amount": Decimal(f"{n - 9}.25"), "codes": [n] * (n % 3), "item": {"code": n, "name": "old"}}
+    row = {"amount": Decimal(f"{n - 9}.250"), "codes": [str(n)] * (n % 3), "item": {"code": str(n), "name": "old"}}
+    return avro(OLD_PRICE, value), row | {"kafka_record_type": "Price"}
+
+
+def new_price(n: int) -> Encoded:
+    value = {"amount": Decimal(f"{n}.125"), "codes": [f"c{n}"], "item": {"code": f"c{n}", "name": "new"}}
+    return avro(NEW_PRICE, value), value | {"kafka_record_type": "Price"}
 
 
 PROTOBUF = """syntax = "proto3";
@@ -172,13 +194,16 @@ SCHEMAS: dict[Callable[[int], Encoded], tuple[str, str]] = {
     all_types: (".avsc", json.dumps(ALL_TYPES)),
     old_order: (".avsc", json.dumps(OLD_ORDER)),
     new_order: (".avsc", json.dumps(NEW_ORDER)),
+    old_price: (".avsc", json.dumps(OLD_PRICE)),
+    new_price: (".avsc", json.dumps(NEW_PRICE)),
     protobuf: (".proto", PROTOBUF),
     json_object: (".json", json.dumps(JSON_SCHEMA)),
 }
 # Each topic's first kind of record, and the columns on which its table is filtered.
 TOPICS = {
     "types": (all_types, "flag small big single ratio text blob decimal9 decimal18 decimal38 born sent wall"),
-    "orders": (old_order, "order_id weight total code_2 removed address.floor"),
+    "orders": (old_order, "order_id weight total removed address.floor"),
+    "prices": (old_price, "amount item.code"),
     "meters": (protobuf, "total part"),
     "clicks": (json_object, "share"),
     "lines": (plain, "value kafka_offset kafka_timestamp"),

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from pyiceberg.expressions import EqualTo, IsNull, LessThan
 from pyiceberg.table import StaticTable, Table
 
-from table_records import TOPICS, Row, Topics, new_order, old_order
+from table_records import TOPICS, Row, Topics, new_order, new_price, old_order, old_price
 
 position = operator.itemgetter("kafka_partition", "kafka_offset")
 EXPRESSIONS: dict[str, Any] = {"=": EqualTo, "<": LessThan, "IS": IsNull}
@@ -78,11 +78,11 @@ def check_pyiceberg(table: Table, rows: list[Row], conditions: list[Filter]) -> 
 
 
 def write_and_evolve(topics: Topics, *destinations: list[str]) -> None:
-    """Leaves `orders` with files from before and after its columns were added and widened."""
+    """Leaves `orders` with files from before and after its columns were added and widened, and rewrites `prices`."""
     topics.write_all()
-    for kinds in [], [new_order, old_order]:
-        for kind in kinds:
-            topics.write("orders", kind, 10)
+    for writes in [], [("orders", new_order), ("orders", old_order), ("prices", new_price), ("prices", old_price)]:
+        for topic, kind in writes:
+            topics.write(topic, kind, 10)
         for destination in destinations:
             topics.ottla("table", "sync", *TOPICS, "--once", "--no-maintenance", *destination)
 

@@ -88,6 +88,20 @@ def types_and_evolution(tables: Tables) -> None:
         tables.check(topic, with_filters=True)
 
 
+def rollback_of_a_rewrite(tables: Tables) -> None:
+    first = min(tables.table("prices").snapshots(), key=lambda it: it.sequence_number or 0).snapshot_id
+    [before] = tables.spark.query(f"SELECT max(item.code) AS code FROM shop.prices VERSION AS OF {first}")
+    assert before["code"] == 29, before
+    roll_back = f"CALL system.rollback_to_snapshot('shop.prices', {first})"
+    sync = ["table", "sync", "prices", "--once", *tables.destination]
+    tables.spark.query(roll_back)
+    tables.spark.query("CALL system.rewrite_data_files(table => 'shop.prices', options => map('rewrite-all', 'true'))")
+    assert "after a rollback" in tables.topics.ottla(*sync, status=1)[-1]["error"]
+    tables.spark.query(roll_back)
+    tables.topics.ottla(*sync)
+    tables.check("prices", with_filters=True)
+
+
 def bucket_without_catalog(tables: Tables) -> None:
     table, engine = StaticTable.from_metadata(f"{WITHOUT_CATALOG}/orders", tables.lake.storage), tables.clickhouse
     check_pyiceberg(table, tables.rows(), [])
@@ -203,6 +217,7 @@ def running_writer(tables: Tables) -> None:
 
 STEPS = [
     types_and_evolution,
+    rollback_of_a_rewrite,
     bucket_without_catalog,
     merged_files,
     examples_of_the_manual,

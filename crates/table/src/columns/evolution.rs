@@ -107,7 +107,12 @@ impl<'a> Evolution<'a> {
             }
         }
         if adds_version {
-            self.mapping.versions.push(Version { parent, record: record.to_owned(), fields: slots });
+            self.mapping.versions.push(Version {
+                parent,
+                record: record.to_owned(),
+                fields: slots,
+                is_union: false,
+            });
         }
         Ok(plan)
     }
@@ -157,6 +162,10 @@ impl<'a> Evolution<'a> {
         let Some(kind) = common_type(&column.kind, &needed_type(&field.kind, &column.kind)) else {
             return Ok(());
         };
+        if self.mixes_union_and_record(column, &field.kind) {
+            self.replace(column, Type::Primitive(Primitive::String));
+            return Ok(());
+        }
         // A decimal that has the values of doubles already has got its type because `double` was not exact.
         let was_tried = !is_new_class
             && matches!(innermost(&column.kind), Type::Primitive(Primitive::Decimal { .. }))
@@ -165,6 +174,26 @@ impl<'a> Evolution<'a> {
             self.change_type(column, kind);
         }
         Ok(())
+    }
+
+    /// Both are structs, but a union has the fields of a record one level further down. A struct in which an
+    /// earlier version of Ottla has mixed them stays as it is.
+    fn mixes_union_and_record(&self, column: &Field, kind: &typed::Type) -> bool {
+        let has_unnamed =
+            || self.mapping.versions.iter().any(|it| it.parent == column.id && it.record.is_empty());
+        match (&column.kind, kind) {
+            (Type::List(element), typed::Type::List(kind)) => self.mixes_union_and_record(element, kind),
+            (Type::Map(entry), typed::Type::Map(kind)) => self.mixes_union_and_record(&entry[1], kind),
+            (Type::Struct(_), typed::Type::Union(_)) => {
+                self.mapping.has_named_record(column.id) && !has_unnamed()
+            }
+            (Type::Struct(_), typed::Type::Record(record)) => {
+                !record.name.is_empty()
+                    && !self.mapping.has_named_record(column.id)
+                    && self.mapping.is_union(column.id)
+            }
+            _ => false,
+        }
     }
 
     /// Returns the id of a new column, or of a suitable one that a user has added under the field's name.
@@ -255,6 +284,12 @@ impl<'a> Evolution<'a> {
                 let record = if let typed::Type::Record(record) = kind { record.name.as_str() } else { "" };
                 let mut plan = self.plan_struct(column.id, columns, record, fields)?;
                 if let typed::Type::Union(_) = kind {
+                    let versions = self
+                        .mapping
+                        .versions
+                        .iter_mut()
+                        .filter(|it| it.parent == column.id && it.record.is_empty());
+                    versions.for_each(|version| version.is_union = true);
                     plan.preferred = branches::preferred(&format!("{}.", column.name), fields, &plan);
                 }
                 Ok(Plan::Struct(plan))

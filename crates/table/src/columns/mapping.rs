@@ -51,6 +51,9 @@ pub(super) struct Version {
     pub parent: i32,
     pub record: String,
     pub fields: Vec<Slot>,
+    /// Whether the fields are the branches of a union. Ottla 0.1.4 does not store this.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub is_union: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -238,6 +241,20 @@ impl Mapping {
 
     pub fn bindings<'a>(&'a self, slots: &'a [Slot]) -> impl Iterator<Item = &'a Binding> {
         slots.iter().filter_map(|slot| self.binding(slot))
+    }
+
+    /// Whether a struct has the branches of an Avro union. In an older table, only their names may show that.
+    pub fn is_union(&self, id: i32) -> bool {
+        let is_branch =
+            |name| ["boolean", "int", "long", "float", "double", "bytes", "string"].contains(&name);
+        self.versions.iter().any(|version| version.parent == id && version.is_union)
+            || self.versions.iter().any(|version| !version.record.is_empty())
+                && !self.has_named_record(id)
+                && self.fields.iter().filter(|it| it.parent == id && is_branch(it.source.name())).count() > 1
+    }
+
+    pub fn has_named_record(&self, id: i32) -> bool {
+        self.versions.iter().any(|version| version.parent == id && !version.record.is_empty())
     }
 
     pub fn successor(&self, id: i32) -> i32 {

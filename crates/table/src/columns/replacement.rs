@@ -142,14 +142,8 @@ impl Columns {
         Some((source.name(), source.class == "json"))
     }
 
-    /// Whether a struct has the branches of an Avro union. Only their names show that.
     pub(crate) fn is_union(&self, id: i32) -> bool {
-        let mapping = &self.current.mapping;
-        let is_branch =
-            |name| ["boolean", "int", "long", "float", "double", "bytes", "string"].contains(&name);
-        mapping.versions.iter().any(|version| !version.record.is_empty())
-            && mapping.versions.iter().all(|version| version.parent != id || version.record.is_empty())
-            && mapping.fields.iter().any(|binding| binding.parent == id && is_branch(binding.source.name()))
+        self.current.mapping.is_union(id)
     }
 }
 

@@ -23,6 +23,8 @@ pub struct LiveFile {
     /// Including deleted rows.
     pub rows: u64,
     pub spec_id: i64,
+    /// The sequence number of the snapshot that has added it, if its writer has recorded that.
+    pub added_at: Option<i64>,
     pub(super) day: Option<i32>,
     pub(super) deletes: Vec<Arc<DeleteFile>>,
 }
@@ -116,6 +118,7 @@ impl Table {
                     rows: entry.file.rows,
                     spec_id: manifest.spec_id,
                     day: entry.file.day,
+                    added_at: entry.file_sequence_number,
                     path: entry.file.path,
                 });
             }

@@ -112,6 +112,7 @@ impl Table {
                 return Ok(false);
             }
             let files = self.scan().await?;
+            self.check_convertible(&files, retyping).await?;
             while !self.convert_all(&files, retyping).await? {}
             if self.commit_converted(&files, retyping).await? {
                 return Ok(true);
@@ -120,14 +121,31 @@ impl Table {
         Err(TableError::contended())
     }
 
-    /// Returns false if a value has needed another type, for which all files must be converted again.
-    async fn convert_all(&self, files: &[LiveFile], retyping: &mut Retyping) -> Result<bool, TableError> {
+    async fn check_convertible(&self, files: &[LiveFile], retyping: &Retyping) -> Result<(), TableError> {
         if self.manifests(&self.state).await?.iter().any(|manifest| manifest.spec_id != self.state.spec_id) {
             return Err(TableError::paused(
                 format!("{}, but some files have another partitioning than the table", retyping.reason()),
                 "compact the table, for example with Spark's rewrite_data_files and rewrite-all",
             ));
         }
+        let rewritten_at = Some(self.state.columns.rewritten_at());
+        if let Some(file) = files.iter().find(|it| it.added_at > rewritten_at && !self.state.owns(&it.path))
+            && self.has_former_files().await?
+        {
+            return Err(TableError::paused(
+                format!(
+                    "another engine has written {} after a rollback, and has lost the values of a column whose type \
+                     was changed",
+                    file.path
+                ),
+                "roll the table back to a snapshot from before that file, or start a new table with --table NAME",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns false if a value has needed another type, for which all files must be converted again.
+    async fn convert_all(&self, files: &[LiveFile], retyping: &mut Retyping) -> Result<bool, TableError> {
         for file in files {
             let deleted = self.deleted_rows(file).await?;
             if retyping.outputs.get(&file.path).is_some_and(|output| {

@@ -7,6 +7,7 @@ mod isolation;
 mod maintenance;
 mod memory;
 mod registry;
+mod retyping;
 mod rollback;
 mod storage;
 mod upserts;

@@ -61,6 +61,15 @@ fn a_union_keeps_the_column_of_its_earlier_type() {
 }
 
 #[test]
+fn a_record_and_a_union_of_records_share_a_column() {
+    let card = avro_record("Card", &[("id", "int")]);
+    let union = format!("[{card},{}]", avro_record("Cash", &[("sum", "int")]));
+    let [record, branch] = [(card.as_str(), r#"{"id":1}"#), (&union, r#"{"Card":{"id":1}}"#)];
+    check(&[record, branch], "string", &["{id:1}"; 2]);
+    check(&[branch, record], "string", &["{id:1}"; 2]);
+}
+
+#[test]
 fn nested_columns_keep_their_nulls_and_lengths() {
     let kind = |item: &str| {
         let counts = format!(
