@@ -100,8 +100,11 @@ fn cast_column<'a>(
         let mut values = Vec::from_iter(sources.iter().map(|source| input.value(source)));
         values.retain(|value| !value.is_null());
         if values.windows(2).any(|pair| pair[0] != pair[1]) {
-            let problem =
-                format!("a row has different values in the columns that would be merged into {}", node.name);
+            let problem = format!(
+                "a row has different values in the columns that would be merged into {}; to keep these columns, \
+                 run `ottla table sync` without that --accept",
+                node.name
+            );
             return Err(ColumnError(problem).into());
         }
         let mut shredder = Shredder::new(&mut output.columns, false);

@@ -194,7 +194,8 @@ fn records_are_recognized_after_the_schema_file_has_changed() {
     load(&lake, lines[0]);
     lake.table("sync t --once", 0);
     lake.produce("t --timestamp 1700000000000", &lines[1..].concat());
-    lake.table(&with_field("a"), 0);
+    let accept = expect_pause(&lake, &with_field("a"), "without a schema in column value");
+    lake.table(&(with_field("a") + accept.trim_start_matches("sync t --once")), 0);
     // The third record returns unchanged, and then twice with another value. The first answer remains in the
     // command, and must not apply to the second incident.
     // The file declares no field of that record.

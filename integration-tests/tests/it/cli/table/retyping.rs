@@ -44,7 +44,7 @@ fn a_field_keeps_its_column_when_its_type_changes() {
 
 #[test]
 fn a_reused_protobuf_number_pauses_the_table() {
-    let broker = options().start();
+    let broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
     let [lake, renamed] = [(); 2].map(|()| Lake::new(&broker));
     lake.ottla("topic create t");
     let file = lake.directory.path().join("item.proto");

@@ -179,7 +179,7 @@ fn the_times_of_events_order_those_of_one_millisecond() {
     lake.assert_exact("t", 2, 0);
     assert_eq!(lake.warnings(), "[]");
 
-    lake.upsert([at(change("u", 5), 0, 3), at(change("u", 5), 1, 3)]);
+    lake.upsert([0, 1].map(|partition| at(processed(change("u", 5), 300), partition, 3)));
     assert!(lake.warnings().contains("with the same timestamp"));
 }
 
