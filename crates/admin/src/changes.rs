@@ -57,7 +57,7 @@ fn is_event_member(name: &str) -> bool {
 
 /// The connector for MongoDB writes a document as a string.
 fn may_be_row(kind: &Type) -> bool {
-    matches!(kind, Type::Record(_) | Type::Map(_) | Type::Json | Type::String)
+    matches!(kind, Type::Record(_) | Type::Map(_) | Type::Mixed | Type::Json | Type::String)
 }
 
 /// The change that a decoded value of the type `root` makes.

@@ -58,7 +58,10 @@ impl ValueBudget {
 
     #[inline]
     pub(crate) fn take(&mut self, values: usize) -> Result<(), Fault> {
-        self.0 = self.0.checked_sub(values).ok_or_else(|| Fault::limit("it has too many values"))?;
+        self.0 = self
+            .0
+            .checked_sub(values)
+            .ok_or_else(|| Fault::limit("it is too large: it has too many values"))?;
         Ok(())
     }
 

@@ -2,11 +2,11 @@
 //! and `sync` prints those that a commit has caused.
 
 use ottla_protocol::text::counted;
-use ottla_schema::infer::{COLUMNS_MAX, Inferred};
+use ottla_schema::infer::{COLUMNS_MAX, Inferred, OMITTED_MAX};
 
 use crate::columns::Columns;
 use crate::commit::State;
-use crate::decoding::{Findings, json_fields};
+use crate::decoding::Findings;
 use crate::position::{KeyFields, Position};
 
 /// The number of names that one warning lists.
@@ -34,7 +34,7 @@ pub(crate) fn of(state: &State) -> Vec<Warning> {
     let compares_values = upsert.is_some_and(|notes| !notes.has_plain_keys);
     let mut warnings = of_columns(&state.columns, &state.merge_id());
     warnings.extend(of_inference(&state.decoding.inferred));
-    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, state, compares_values)));
+    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, compares_values)));
     warnings
         .extend(state.position.iter().flat_map(|position| of_upserts(position, has_rewritten_keys(state))));
     warnings.iter_mut().for_each(|warning| warning.text = state.with_options(&warning.text));
@@ -89,36 +89,30 @@ pub(crate) fn of_columns(columns: &Columns, merge_id: &str) -> Vec<Warning> {
     warnings
 }
 
-pub(crate) fn of_inference(inferred: &Inferred) -> Vec<Warning> {
-    let full = inferred.is_full().then(|| {
-        format!("the inferred schema has reached its limit of {COLUMNS_MAX} columns, so further fields are only in kafka_raw")
-    });
-    let omitted = inferred.has_omitted_keys().then(|| {
-        "an object has both ordinary fields and many keys that are data, such as numbers or dates; some of these \
-         keys have no column, and are only in kafka_raw"
-            .to_owned()
-    });
-    let json_fields = json_fields(inferred);
-    let mixed = (!json_fields.is_empty()).then(|| {
-        format!(
-            "these fields have values of mixed kinds, integers beyond 64 bits or very deep nesting, so they are \
-             stored as JSON, in which strings have quotes: {}",
-            json_fields.join(", ")
-        )
-    });
-    full.into_iter().chain(omitted).chain(mixed).map(Warning::constant).collect()
+pub(crate) fn of_inference(inferred: &Inferred) -> Option<Warning> {
+    let full = format!("the inferred schema has reached its limit of {COLUMNS_MAX} columns");
+    let data = "an object has both ordinary fields and many keys that are data, such as numbers or dates";
+    let cause = match (inferred.is_full(), inferred.has_omitted_keys()) {
+        (false, false) => return None,
+        (true, false) => full,
+        (false, true) => data.to_owned(),
+        (true, true) => format!("{full}, and {data}"),
+    };
+    let (names, more) = (inferred.omitted().join(", "), inferred.omitted().len() >= OMITTED_MAX);
+    Some(Warning::constant(match inferred.omitted() {
+        // Ottla 0.1.4 has not stored their names.
+        [] => format!("{cause}, so some fields are only in kafka_raw"),
+        _ if more => format!("{cause}, so these and possibly other fields are only in kafka_raw: {names}"),
+        _ => format!("{cause}, so these fields are only in kafka_raw: {names}"),
+    }))
 }
 
-fn of_findings(findings: &Findings, state: &State, compares_values: bool) -> Vec<Warning> {
-    let findings = findings.still_true_of(state);
+fn of_findings(findings: &Findings, compares_values: bool) -> Vec<Warning> {
     let rounded = findings.rounded_columns.iter().map(|name| {
         format!(
             "column {name} is a double and has rounded a large whole number, so different numbers may be equal in \
              it; kafka_raw has the exact values"
         )
-    });
-    let misfits = findings.misfit_columns.iter().map(|name| {
-        format!("column {name} is null where a value did not fit its type; those rows have kafka_error and kafka_raw")
     });
     let merged = findings.merged_branches.iter().map(|names| {
         format!("equal values of a union now share a column, so new values have moved from {names}")
@@ -128,16 +122,7 @@ fn of_findings(findings: &Findings, state: &State, compares_values: bool) -> Vec
          a query that compares kafka_key_raw or kafka_key can take one key for two"
             .to_owned()
     });
-    let unfit = (findings.unfit_values > 0).then(|| {
-        let options = if state.decoding.current.has_file() { "--schema-file, --registry" } else { "--registry" };
-        let text = format!(
-            "the schema fits none of {}, whose values are only in kafka_raw; check {options} and the format that \
-             the producers write",
-            counted(findings.unfit_values, "record")
-        );
-        Warning::new("unfit", text)
-    });
-    misfits.chain(rounded).chain(merged).chain(keys).map(Warning::constant).chain(unfit).collect()
+    rounded.chain(merged).chain(keys).map(Warning::constant).collect()
 }
 
 fn listed(names: &[&str]) -> String {

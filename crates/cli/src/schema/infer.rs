@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use anyhow::{Result, anyhow};
 use clap::Args;
 use ottla_admin::schemas::{Decoder, Registry, SchemaType, Source, layout};
-use ottla_protocol::text::counted;
 use ottla_table::{Decoding, InferError, Inference, infer_schema};
 use serde_json::value::RawValue;
 
@@ -31,19 +30,16 @@ pub async fn run(args: &InferArgs, settings: &Settings, out: &mut OutputWriter) 
         Err(error @ InferError::Unavailable(_)) => return Err(Unavailable(error.to_string()).into()),
         inference => inference?,
     };
-    let Inference { json_schema, values, warnings } = inference
+    let Inference { json_schema, warning } = inference
         .ok_or_else(|| NotFound(format!("topic {topic} does not exist, or this user may not describe it")))?;
-    let Some(text) = json_schema else {
-        tell(&match values {
-            0 => anyhow!("the sample of topic {topic} has no JSON values without a schema"),
-            _ => anyhow!(
-                "the sample of topic {topic} has {}, but all are null or empty",
-                counted(values, "JSON value")
-            ),
-        });
-        return Ok(ExitCode::from(UNHEALTHY));
+    let text = match json_schema {
+        Ok(text) => text,
+        Err(contents) => {
+            tell(&anyhow!("cannot infer a schema: the sample of topic {topic} has {contents}"));
+            return Ok(ExitCode::from(UNHEALTHY));
+        }
     };
-    warnings.iter().for_each(|warning| remark(&format!("warning: {warning}")));
+    warning.iter().for_each(|warning| remark(&format!("warning: {warning}")));
     if out.is_json() {
         out.json(&RawValue::from_string(text)?)?;
     } else {

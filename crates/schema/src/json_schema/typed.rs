@@ -12,6 +12,8 @@ use crate::typed::{Field, Type, Unit, logical};
 
 /// The subschemas that are combined for one value. References may form a cycle.
 const PARTS_MAX: usize = 64;
+/// The levels of unions within unions that are searched for text.
+const UNION_DEPTH_MAX: usize = 4;
 /// After this many keywords and properties, the remaining types are left open.
 const STEPS_MAX: usize = 500_000;
 
@@ -21,7 +23,7 @@ impl Schema {
         let mut builder = Builder { documents, found: Vec::new(), ids: HashMap::new(), steps: 0 };
         let (root, mut nodes) = (builder.id(builder.documents.root()), Vec::new());
         while let Some(parts) = builder.found.get_mut(nodes.len()).map(std::mem::take) {
-            let shape = builder.shape(&parts).unwrap_or(Shape::Scalar(Type::Json));
+            let shape = builder.shape(&parts).unwrap_or_else(|| Shape::Scalar(builder.open_type(&parts)));
             nodes.push(Node { logical: parts.logical_type(&shape), shape });
         }
         Ok(Graph::new(nodes, root))
@@ -59,6 +61,17 @@ impl<'a> Parts<'a> {
             [only] => Some(only),
             ["integer", "number"] | ["number", "integer"] => Some("number"),
             _ => None,
+        }
+    }
+
+    /// Whether `type`, `enum` or `const` names text.
+    fn names_text(&self) -> bool {
+        match self.get("type") {
+            Some(types) => items(types).iter().any(|name| name.as_str() == Some("string")),
+            None => {
+                let values = self.get("enum").or(self.get("const")).map_or(&[][..], items);
+                values.iter().any(|value| matches!(value, Json::String(_)))
+            }
         }
     }
 
@@ -146,6 +159,22 @@ impl<'a> Builder<'a> {
             },
             _ => return None,
         })
+    }
+
+    /// The type of a value that has no single shape.
+    fn open_type(&mut self, parts: &Parts<'a>) -> Type {
+        if self.allows_text(parts, UNION_DEPTH_MAX) { Type::Mixed } else { Type::Json }
+    }
+
+    fn allows_text(&mut self, parts: &Parts<'a>, depth: usize) -> bool {
+        let union = parts.find("oneOf").or(parts.find("anyOf")).filter(|_| depth > 0);
+        parts.names_text()
+            || union.is_some_and(|(part, branches)| {
+                items(branches).iter().any(|branch| {
+                    let branch = self.parts(self.documents.enter(part, branch));
+                    self.allows_text(&branch, depth - 1)
+                })
+            })
     }
 
     fn child(&mut self, parts: &Parts<'a>, keyword: &str) -> Option<Id> {

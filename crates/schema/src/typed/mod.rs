@@ -14,7 +14,7 @@ mod decimal;
 pub(crate) mod graph;
 mod json;
 pub(crate) mod logical;
-mod parse;
+pub(crate) mod parse;
 mod reader;
 pub(crate) mod time;
 mod tree;

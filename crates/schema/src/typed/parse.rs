@@ -9,15 +9,23 @@ use crate::fault::Fault;
 use crate::limits::{ValueBudget, deeper};
 
 pub(super) fn document(bytes: &[u8]) -> Result<Value<'_>, Fault> {
-    let text = str::from_utf8(bytes).map_err(|_| Fault::invalid("it is not JSON: it is not UTF-8 text"))?;
-    let position = text.len() - text.trim_start_matches('\u{feff}').len();
-    let mut parser = Parser { text, bytes, position, budget: ValueBudget::of(bytes) };
+    let mut parser = Parser::new(bytes)?;
     let value = parser.value(0)?;
-    parser.skip_spaces();
-    if parser.position < bytes.len() { Err(parser.expected("the end")) } else { Ok(value) }
+    parser.end().map(|()| value)
 }
 
-struct Parser<'a> {
+/// A scalar, or the opening bracket of a list or an object.
+pub(crate) enum Token<'a> {
+    Null,
+    Bool,
+    Number(&'a str),
+    String(Cow<'a, str>),
+    List,
+    Object,
+}
+
+/// Besides building values, it can walk through a text without allocating memory for them.
+pub(crate) struct Parser<'a> {
     text: &'a str,
     bytes: &'a [u8],
     position: usize,
@@ -25,11 +33,91 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
+    /// Skips a byte order mark.
+    pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, Fault> {
+        let text =
+            str::from_utf8(bytes).map_err(|_| Fault::invalid("it is not JSON: it is not UTF-8 text"))?;
+        Ok(Self::at(text, text.len() - text.trim_start_matches('\u{feff}').len()))
+    }
+
+    pub(crate) fn at(text: &'a str, position: usize) -> Self {
+        Self { text, bytes: text.as_bytes(), position, budget: ValueBudget::of(text.as_bytes()) }
+    }
+
+    pub(crate) fn position(&self) -> usize {
+        self.position
+    }
+
+    /// Fails unless only spaces are left.
+    pub(crate) fn end(&mut self) -> Result<(), Fault> {
+        self.skip_spaces();
+        if self.position < self.bytes.len() { Err(self.expected("the end")) } else { Ok(()) }
+    }
+
+    pub(crate) fn is_at_object(&mut self) -> bool {
+        self.skip_spaces() == b'{'
+    }
+
+    pub(crate) fn token(&mut self) -> Result<Token<'a>, Fault> {
+        self.budget.take(1)?;
+        match self.skip_spaces() {
+            b'"' => self.string().map(Token::String),
+            b'-' | b'0'..=b'9' => self.number().map(Token::Number),
+            b'{' => self.word("{", Token::Object),
+            b'[' => self.word("[", Token::List),
+            b't' => self.word("true", Token::Bool),
+            b'f' => self.word("false", Token::Bool),
+            _ => self.word("null", Token::Null),
+        }
+    }
+
+    /// Within a list, whether an element follows. Otherwise it takes the closing bracket.
+    pub(crate) fn has_element(&mut self, is_first: bool) -> Result<bool, Fault> {
+        self.has_more(b']', is_first)
+    }
+
+    /// Within an object, whether a key follows. Otherwise it takes the closing bracket.
+    pub(crate) fn has_member(&mut self, is_first: bool) -> Result<bool, Fault> {
+        self.has_more(b'}', is_first)
+    }
+
+    /// Takes a key and its colon.
+    #[inline]
+    pub(crate) fn key(&mut self) -> Result<Cow<'a, str>, Fault> {
+        if self.skip_spaces() != b'"' {
+            return Err(self.expected("a key"));
+        }
+        let key = self.string()?;
+        self.skip_spaces();
+        if self.take(b':') { Ok(key) } else { Err(self.expected("a colon")) }
+    }
+
+    /// Takes a value, with the same limits as for building it. Returns the opposite of [`Value::is_empty`].
+    pub(crate) fn skip(&mut self, depth: usize) -> Result<bool, Fault> {
+        let is_object = match self.token()? {
+            Token::Null => return Ok(false),
+            Token::Bool | Token::Number(_) | Token::String(_) => return Ok(true),
+            Token::List => false,
+            Token::Object => true,
+        };
+        let (depth, mut is_first, mut has_scalar) = (deeper(depth)?, true, false);
+        while self.has_more(if is_object { b'}' } else { b']' }, std::mem::take(&mut is_first))? {
+            if is_object {
+                self.key()?;
+            }
+            has_scalar |= self.skip(depth)?;
+        }
+        Ok(has_scalar)
+    }
+
     fn value(&mut self, depth: usize) -> Result<Value<'a>, Fault> {
         self.budget.take(1)?;
         match self.skip_spaces() {
             b'"' => Ok(Value::String(self.string()?)),
-            b'-' | b'0'..=b'9' => self.number(),
+            b'-' | b'0'..=b'9' => {
+                let text = self.number()?;
+                Ok(text.parse().map_or(Value::Number(text.into()), Value::Int))
+            }
             b'{' => self.object(deeper(depth)?),
             b'[' => self.array(deeper(depth)?),
             b't' => self.word("true", Value::Bool(true)),
@@ -41,16 +129,9 @@ impl<'a> Parser<'a> {
     fn object(&mut self, depth: usize) -> Result<Value<'a>, Fault> {
         let mut members = Vec::with_capacity(if depth == 1 { 10 } else { 0 });
         self.position += 1;
-        while self.has_more(b'}', members.is_empty())? {
-            if self.skip_spaces() != b'"' {
-                return Err(self.expected("a key"));
-            }
-            let key = self.string()?;
-            self.skip_spaces();
-            if !self.take(b':') {
-                return Err(self.expected("a colon"));
-            }
-            members.push((key, self.value(depth)?));
+        while self.has_member(members.is_empty())? {
+            let member = (self.key()?, self.value(depth)?);
+            self.push(&mut members, member);
         }
         Ok(Value::Map(unique(members)))
     }
@@ -58,10 +139,20 @@ impl<'a> Parser<'a> {
     fn array(&mut self, depth: usize) -> Result<Value<'a>, Fault> {
         let mut items = Vec::new();
         self.position += 1;
-        while self.has_more(b']', items.is_empty())? {
-            items.push(self.value(depth)?);
+        while self.has_element(items.is_empty())? {
+            let item = self.value(depth)?;
+            self.push(&mut items, item);
         }
         Ok(Value::List(items))
+    }
+
+    /// An only element gets no spare capacity, which would quadruple the memory of deeply nested values.
+    #[inline]
+    fn push<T>(&self, elements: &mut Vec<T>, element: T) {
+        if elements.capacity() == 0 && self.peek() != b',' {
+            elements.reserve_exact(1);
+        }
+        elements.push(element);
     }
 
     /// Takes the closing bracket, or the comma before the next element.
@@ -77,7 +168,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn word(&mut self, word: &str, value: Value<'a>) -> Result<Value<'a>, Fault> {
+    fn word<T>(&mut self, word: &str, value: T) -> Result<T, Fault> {
         if !self.bytes[self.position..].starts_with(word.as_bytes()) {
             return Err(self.expected("a value"));
         }
@@ -85,7 +176,7 @@ impl<'a> Parser<'a> {
         Ok(value)
     }
 
-    fn number(&mut self) -> Result<Value<'a>, Fault> {
+    fn number(&mut self) -> Result<&'a str, Fault> {
         let start = self.position;
         self.take(b'-');
         if !self.take(b'0') {
@@ -98,8 +189,7 @@ impl<'a> Parser<'a> {
             self.position += usize::from(matches!(self.peek(), b'+' | b'-'));
             self.digits()?;
         }
-        let text = &self.text[start..self.position];
-        Ok(text.parse().map_or(Value::Number(text.into()), Value::Int))
+        Ok(&self.text[start..self.position])
     }
 
     fn digits(&mut self) -> Result<(), Fault> {

@@ -41,6 +41,8 @@ pub enum Type {
     Record(Arc<RecordType>),
     /// The branches other than null of an Avro union that has several.
     Union(Arc<[Field]>),
+    /// In JSON Schema, text or a value of another type. Its values keep their own types.
+    Mixed,
     /// A type that is recursive, open or too large. It may have any value.
     Json,
 }

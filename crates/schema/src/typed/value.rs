@@ -65,6 +65,15 @@ impl<'a> Value<'a> {
         matches!(self, Self::Null | Self::Absent)
     }
 
+    /// Whether it has nothing but nulls, and lists and maps without other values.
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Self::List(items) => items.iter().all(Self::is_empty),
+            Self::Map(members) => members.iter().all(|(_, value)| value.is_empty()),
+            value => value.is_null(),
+        }
+    }
+
     /// The value without the union around it.
     pub fn inner(&self) -> &Self {
         if let Self::Union { value, .. } = self { value } else { self }

@@ -47,7 +47,7 @@ impl Shape<'_> {
             }
             T::Union(branches) if branches.iter().any(needs_column) => return Shape::Struct(branches),
             // Parquet cannot store a struct without fields.
-            T::Record(_) | T::Union(_) | T::Null | T::Json => return Shape::Json,
+            T::Record(_) | T::Union(_) | T::Null | T::Mixed | T::Json => return Shape::Json,
         })
     }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use ottla_schema::SchemaType;
 use ottla_schema::typed::{self, Reader, Value};
 
 use super::batch::Batch;
@@ -41,13 +42,15 @@ pub(crate) enum Body<'a> {
 /// What a writer's rows have shown besides their errors.
 #[derive(Default)]
 pub(crate) struct Observed {
-    pub misfit_columns: BTreeSet<String>,
     pub rounded_columns: BTreeSet<String>,
     pub merged_branches: BTreeSet<Arc<str>>,
     /// The id of a column that has not held a valid value, and the type that the value needs.
     pub outgrown: Option<(i32, Primitive)>,
     /// Whether the last row has got anything from its schema. `None` if it has no value, or needs no schema.
     pub last_fits: Option<bool>,
+    /// Whether a value in the last row does not fit its JSON Schema. The other formats cannot express a value of
+    /// another type, only one that is out of range.
+    pub last_violates_json_schema: bool,
 }
 
 /// What a row means in its table.
@@ -75,6 +78,10 @@ impl Body<'_> {
         }
     }
 
+    fn has_json_schema(&self) -> bool {
+        matches!(self, Body::Typed { reader, .. } if reader.format() == SchemaType::Json && !reader.is_connect())
+    }
+
     /// A value does not fit if it has fields, and its schema declares none of them. An empty object shows nothing.
     fn fits(&self) -> Option<bool> {
         match self {
@@ -89,7 +96,7 @@ impl Body<'_> {
             }
             Body::Typed { value: Value::Record(record), .. } => {
                 let has_declared = record.values.iter().any(|value| !matches!(value, Value::Absent));
-                let has_undeclared = || record.undeclared.iter().any(|(_, value)| !value.is_null());
+                let has_undeclared = || record.undeclared.iter().any(|(_, value)| !value.is_empty());
                 (has_declared || has_undeclared()).then_some(has_declared)
             }
             Body::Typed { root, value, .. } => {
@@ -106,8 +113,9 @@ impl<'a> Record<'a> {
             (Some(value), Content::Plain) if is_null_envelope(value) => Body::Tombstone,
             (Some(value), Content::Plain) => Body::Plain(value),
             (Some(value), Content::Untyped) => match Value::parse_json(value) {
-                Ok(_) => Body::Untyped,
-                Err(error) => Body::Undecodable(format!("the value does not match its schema: {error}")),
+                Ok(value) if value.is_empty() => Body::Untyped,
+                Ok(_) => Body::Undecodable("no schema has been inferred for the value".to_owned()),
+                Err(error) => Body::Undecodable(format!("the value cannot be read: {error}")),
             },
             (_, Content::Undecodable(reason)) => Body::Undecodable(reason.to_owned()),
             (_, Content::Typed { reader, body }) => match reader.read_noting_skips(body) {
@@ -193,7 +201,8 @@ impl RowBuilder {
         let rejection = match self.try_append(layout, &mut shredder, record, body, role) {
             Ok(error) => {
                 self.observed.last_fits = body.fits();
-                self.observed.misfit_columns.extend(shredder.misfits.into_iter().map(|(name, _)| name));
+                self.observed.last_violates_json_schema =
+                    !shredder.misfits.is_empty() && body.has_json_schema();
                 self.observed.rounded_columns.extend(shredder.rounded);
                 self.observed.merged_branches.extend(shredder.merged_branches);
                 self.observed.outgrown = shredder.outgrown;
@@ -315,11 +324,7 @@ impl RowBuilder {
                 PlainColumn::Absent => Some("the value has no schema, unlike other records of the topic"),
             },
             Body::Undecodable(reason) => Some(reason.as_str()),
-            Body::Untyped => {
-                shredder.is_lossy = true;
-                None
-            }
-            Body::Tombstone => None,
+            Body::Tombstone | Body::Untyped => None,
         };
         nodes
             .filter(|(position, _)| Some(*position) != filled)

@@ -108,7 +108,7 @@ impl<'a> Shredder<'a> {
     pub fn fields<'v>(&mut self, plan: &StructPlan, value: &'v Value<'v>) -> Option<Fields<'v>> {
         let fields = match value {
             Value::Record(record) => {
-                self.is_lossy |= record.undeclared.iter().any(|(_, value)| !value.is_null());
+                self.is_lossy |= record.undeclared.iter().any(|(_, value)| !value.is_empty());
                 Fields { first: 0, values: &record.values }
             }
             Value::Union { index, value, .. } => {

@@ -1,4 +1,4 @@
-//! What writers have noticed about a table's records. It only causes warnings, so a version that does not know the
+//! What writers have noticed about a table's records. No row depends on it, so a version that does not know the
 //! property may ignore it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,15 +7,12 @@ use ottla_admin::schemas::View;
 use ottla_schema::typed::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::commit::State;
 use crate::data::Observed;
 use crate::source::checksum;
 
 pub(crate) const FINDINGS_PROPERTY: &str = "ottla.findings";
 /// The number of entries in each collection.
 const ENTRIES_MAX: usize = 20;
-/// Fewer consecutive values that do not fit are stray records, unless the schema has never fitted.
-const UNFIT_RUN_MIN: u64 = 10;
 /// The number of keys in plain JSON that a turn parses.
 const JSON_KEYS_MAX: usize = 100;
 
@@ -24,15 +21,12 @@ const JSON_KEYS_MAX: usize = 100;
 pub(crate) struct Findings {
     /// Whether the table had rows before it had findings, as those of 0.1.3 do.
     pub has_old_rows: bool,
-    /// The columns that are null where a value did not fit.
-    pub misfit_columns: BTreeSet<String>,
     /// The `double` columns that have rounded a whole number.
     pub rounded_columns: BTreeSet<String>,
     /// Only with old rows: the branches of unions whose values are now stored in another branch.
     pub merged_branches: BTreeSet<String>,
-    /// The number of values in long runs of which the schema fitted none, and the length of the current run.
-    pub unfit_values: u64,
-    unfit_run: u64,
+    /// The number of the latest values that have not fitted their schema.
+    pub unfit_run: u64,
     /// The checksum of how keys are encoded, by the checksum of the kind of keys to which that applies.
     key_forms: BTreeMap<u32, u32>,
     pub has_mixed_keys: bool,
@@ -41,15 +35,6 @@ pub(crate) struct Findings {
 impl Findings {
     pub fn new(has_old_rows: bool) -> Findings {
         Findings { has_old_rows, ..Findings::default() }
-    }
-
-    /// Leaves out what concerns rows with a `kafka_error`, if an upsert table has replaced or deleted all of them.
-    pub fn still_true_of(&self, table: &State) -> Findings {
-        let notes = table.position.as_ref().and_then(|position| position.notes().upsert.as_ref());
-        if notes.is_none_or(|notes| notes.error_rows > 0) {
-            return self.clone();
-        }
-        Findings { misfit_columns: BTreeSet::new(), unfit_values: 0, unfit_run: 0, ..self.clone() }
     }
 
     pub fn encode(&self) -> String {
@@ -62,25 +47,9 @@ impl Findings {
                 known.insert(name.to_owned());
             }
         };
-        observed.misfit_columns.iter().for_each(|name| add(&mut self.misfit_columns, name));
         observed.rounded_columns.iter().for_each(|name| add(&mut self.rounded_columns, name));
         if self.has_old_rows {
             observed.merged_branches.iter().for_each(|names| add(&mut self.merged_branches, names));
-        }
-    }
-
-    /// Counts a value that has a schema.
-    pub fn count_value(&mut self, fits: bool) {
-        self.unfit_run = if fits { 0 } else { (self.unfit_run + 1).min(UNFIT_RUN_MIN + 1) };
-        if self.unfit_run >= UNFIT_RUN_MIN {
-            self.unfit_values += if self.unfit_run == UNFIT_RUN_MIN { UNFIT_RUN_MIN } else { 1 };
-        }
-    }
-
-    /// Counts the current run, however short it is.
-    pub fn count_unfit_run(&mut self) {
-        if (1..UNFIT_RUN_MIN).contains(&self.unfit_run) {
-            self.unfit_values += std::mem::replace(&mut self.unfit_run, UNFIT_RUN_MIN);
         }
     }
 
@@ -143,15 +112,6 @@ mod tests {
     use ottla_schema::typed::Envelopes;
 
     use super::*;
-
-    #[test]
-    fn only_long_runs_of_unfit_values_count() {
-        let mut findings = Findings::default();
-        for (run, total) in [(9, 0), (12, 12), (1, 12), (10, 22)] {
-            (0..=run).for_each(|index| findings.count_value(index == run));
-            assert_eq!(findings.unfit_values, total);
-        }
-    }
 
     #[test]
     fn keys_are_mixed_if_equal_ones_would_differ() {

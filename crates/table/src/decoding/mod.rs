@@ -5,7 +5,6 @@
 //! writer has noticed about the records.
 
 mod findings;
-mod json_fields;
 mod resolver;
 mod sample;
 mod stored;
@@ -15,7 +14,6 @@ use std::sync::Arc;
 use ottla_admin::schemas::{Decoder, FileSource};
 
 pub(crate) use self::findings::{FINDINGS_PROPERTY, Findings, KeyWatch};
-pub(crate) use self::json_fields::json_fields;
 pub(crate) use self::resolver::{Resolved, Resolver};
 pub(crate) use self::sample::Sample;
 pub use self::sample::{InferError, Inference, infer_schema};

@@ -7,7 +7,7 @@ use ottla_admin::schemas::{Decoder, Part, RecentSchema, RegistryError, Typed, Vi
 use ottla_schema::typed::Reader;
 use ottla_schema::{Schema, SchemaType};
 
-use super::{Decoding, Method, Sample, TableDecoding, ValueSchema, sample};
+use super::{Decoding, Method, Sample, TableDecoding, ValueSchema};
 use crate::catalog::TableError;
 use crate::data::{Content, Record, is_null_envelope};
 use crate::source::SourceRecord;
@@ -51,7 +51,7 @@ pub(crate) struct Resolved<'a> {
     pub plain_time_ns: Option<i64>,
     /// Whether the value's schema is the schema file.
     pub is_from_file: bool,
-    is_inferred: bool,
+    pub is_inferred: bool,
 }
 
 impl<'a> Resolver<'a> {
@@ -91,12 +91,21 @@ impl<'a> Resolver<'a> {
 
     /// Whether the inferred schema must evolve before the record is written.
     pub fn needs_sample(&self, resolved: &Resolved<'_>) -> bool {
-        let value = resolved.inferred_json().and_then(|json| sample::parse(json, self.is_upsert));
-        value.is_some_and(|value| !self.table.inferred.covers(&value))
+        let inferred = &self.table.inferred;
+        resolved.inferred_json().filter(|json| !inferred.covers(json)).is_some_and(|json| {
+            // The value may not be JSON after all, or differ only by a placeholder.
+            let mut alone = self.new_sample();
+            alone.add(json);
+            !inferred.covers_all(&alone.values)
+        })
+    }
+
+    pub(super) fn new_sample(&self) -> Sample {
+        Sample::new(self.is_upsert)
     }
 
     pub fn evolve(&mut self, sample: &Sample) {
-        Arc::make_mut(&mut self.table).inferred.evolve(&sample.values(self.is_upsert));
+        Arc::make_mut(&mut self.table).inferred.evolve(&sample.values);
         self.variants = Variant::all_of(&self.table);
     }
 
@@ -191,6 +200,20 @@ impl<'r> Resolved<'r> {
     pub fn lacks_schema(&self, has_typed_columns: bool) -> bool {
         !self.is_inferred
             && matches!((&self.value, has_typed_columns), (View::Undecodable(_), _) | (View::Plain(_), true))
+    }
+
+    /// Whether the value has no schema.
+    pub fn is_plain(&self) -> bool {
+        matches!(self.value, View::Plain(_))
+    }
+
+    /// Why the value cannot be decoded, if that is known without decoding it.
+    pub(super) fn defect(&self) -> Option<&str> {
+        if let View::Undecodable(reason) = &self.value { Some(reason) } else { None }
+    }
+
+    pub(super) fn has_schema(&self) -> bool {
+        matches!(self.value, View::Typed(_))
     }
 
     /// The bytes of a row whose schema is inferred.

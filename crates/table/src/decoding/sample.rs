@@ -1,10 +1,12 @@
 //! The records from which a schema is inferred: the first and the last unread ones of each partition.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::future::BoxFuture;
 use ottla_client_sdk::{Client, Error, ErrorCode, Topic};
-use ottla_schema::typed::Value;
+use ottla_protocol::text::counted;
+use ottla_schema::infer;
 
 use super::{Decoding, Resolver};
 use crate::catalog::TableError;
@@ -18,22 +20,23 @@ const FETCH_BYTES: usize = 1 << 20;
 const FETCHES_MAX: usize = 32;
 /// What a record costs besides its JSON.
 const RECORD_BYTES: usize = 32;
+/// The number of different reasons for unusable values that are reported.
+const REASONS_MAX: usize = 8;
 
-#[derive(Default)]
 pub(crate) struct Sample {
-    texts: Vec<Vec<u8>>,
+    pub(super) values: infer::Sample,
     bytes: usize,
+    /// Why values are not in the sample: the number of values and the first reason, by the reason's kind.
+    unusable: BTreeMap<String, (usize, String)>,
     /// Why a partition could not be read.
     error: Option<TableError>,
 }
 
 /// The result of [`infer_schema`].
 pub struct Inference {
-    /// `None` if no value has a type.
-    pub json_schema: Option<String>,
-    /// The number of sampled values that are JSON without a schema.
-    pub values: usize,
-    pub warnings: Vec<String>,
+    /// The error says what the sample has instead of JSON with values, such as `no values`.
+    pub json_schema: Result<String, String>,
+    pub warning: Option<String>,
 }
 
 /// The schema with which a new table of the topic would begin. `None` if the topic does not exist.
@@ -68,9 +71,8 @@ pub fn infer_schema<'a>(
         resolver.evolve(&sample);
         let inferred = &resolver.table().inferred;
         Ok(Some(Inference {
-            json_schema: inferred.json_schema(inferred.version()),
-            values: sample.texts.iter().filter(|text| parse(text, is_upsert).is_some()).count(),
-            warnings: crate::warnings::of_inference(inferred).into_iter().map(|it| it.text).collect(),
+            json_schema: inferred.json_schema(inferred.version()).ok_or_else(|| sample.contents()),
+            warning: crate::warnings::of_inference(inferred).map(|warning| warning.text),
         }))
     })
 }
@@ -99,6 +101,12 @@ impl Sample {
     /// The last record of each partition may exceed this.
     pub const BYTES_MAX: usize = 8 << 20;
 
+    pub(super) fn new(is_upsert: bool) -> Sample {
+        // Debezium's placeholder says nothing about the type of its field.
+        let values = if is_upsert { infer::Sample::ignoring(is_placeholder) } else { Default::default() };
+        Sample { values, bytes: 0, unusable: BTreeMap::new(), error: None }
+    }
+
     /// `offsets` has the unread offsets of each partition. One that fails is left out.
     pub async fn take(
         source: &Source,
@@ -110,7 +118,7 @@ impl Sample {
         offsets.sort_unstable_by_key(|(index, _)| *index);
         offsets.truncate(PARTITIONS_MAX);
         let quarter = Sample::BYTES_MAX / offsets.len().max(1) / 4;
-        let mut reader = SampleReader { sample: Sample::default(), resolver, bytes_max: 0 };
+        let mut reader = SampleReader { sample: resolver.new_sample(), resolver, bytes_max: 0 };
         for (index, offsets) in offsets {
             let (log, mut cursor) = (topic.log(index), Cursor::new(offsets.clone()));
             let mut read = reader.read(source, log, &mut cursor, 3 * quarter).await;
@@ -127,21 +135,27 @@ impl Sample {
 
     pub fn add(&mut self, json: &[u8]) {
         self.bytes += json.len();
-        self.texts.push(json.to_vec());
+        if let Err(error) = self.values.add(json) {
+            self.count_unusable(&error.to_string());
+        }
     }
 
-    pub(super) fn values(&self, is_upsert: bool) -> Vec<Value<'_>> {
-        self.texts.iter().filter_map(|text| parse(text, is_upsert)).collect()
+    fn count_unusable(&mut self, reason: &str) {
+        // The details, such as a position, follow a colon.
+        let kind = reason.split(':').next().unwrap_or(reason);
+        if self.unusable.len() < REASONS_MAX || self.unusable.contains_key(kind) {
+            self.unusable.entry(kind.to_owned()).or_insert_with(|| (0, reason.to_owned())).0 += 1;
+        }
     }
-}
 
-/// Debezium's placeholder says nothing about the type of its field.
-pub(super) fn parse(json: &[u8], is_upsert: bool) -> Option<Value<'_>> {
-    let mut value = Value::parse_json(json).ok()?;
-    if is_upsert && let Value::Map(members) = &mut value {
-        members.retain(|(_, value)| !is_placeholder(value));
+    /// Describes a sample from which no schema can be inferred.
+    fn contents(&self) -> String {
+        let empty = Some((self.values.count(), "it is null or empty")).filter(|(count, _)| *count > 0);
+        let all = self.unusable.values().map(|(count, reason)| (*count, reason.as_str())).chain(empty);
+        let parts =
+            Vec::from_iter(all.map(|(count, reason)| format!("{} ({reason})", counted(count, "value"))));
+        if parts.is_empty() { "no values".to_owned() } else { format!("only {}", parts.join(", and ")) }
     }
-    Some(value)
 }
 
 struct SampleReader<'a, 'r> {
@@ -172,8 +186,12 @@ impl SampleReader<'_, '_> {
 
 impl Visitor for SampleReader<'_, '_> {
     async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
-        if let Some(json) = self.resolver.resolve(record).await?.inferred_json() {
-            self.sample.add(json);
+        let resolved = self.resolver.resolve(record).await?;
+        match (resolved.inferred_json(), resolved.defect()) {
+            (Some(json), _) => self.sample.add(json),
+            (None, Some(reason)) => self.sample.count_unusable(&format!("it is not JSON: {reason}")),
+            (None, None) if resolved.has_schema() => self.sample.count_unusable("it already has a schema"),
+            (None, None) => {}
         }
         self.sample.bytes += RECORD_BYTES;
         Ok(if self.sample.bytes >= self.bytes_max { Flow::Stop } else { Flow::Continue })

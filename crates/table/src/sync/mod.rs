@@ -6,6 +6,7 @@
 
 mod budget;
 mod consent;
+mod fit;
 mod remembered;
 mod replaced;
 mod round;

@@ -18,10 +18,7 @@ pub(super) struct Remembered {
 
 impl Remembered {
     pub fn of(table: &State) -> Remembered {
-        let findings = table
-            .findings
-            .as_ref()
-            .map_or_else(|| Findings::new(has_rows(table)), |it| it.still_true_of(table));
+        let findings = table.findings.clone().unwrap_or_else(|| Findings::new(has_rows(table)));
         Remembered { decoding: table.decoding.clone(), findings, is_schema_replaced: false }
     }
 

@@ -10,12 +10,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use super::budget::Slot;
+use super::fit::{Fit, check_rounding};
 use super::remembered::Remembered;
 use super::replaced::ReplacedRows;
 use super::round::{FETCH_BYTES, Round};
 use crate::catalog::TableError;
 use crate::commit::{StagedFile, Table};
-use crate::data::{DataError, Identity, Writer, is_null_envelope};
+use crate::data::{DataError, Identity, Writer};
 use crate::decoding::{KeyWatch, Resolved, Resolver, Sample};
 use crate::position::{Advance, Position, ReadRecords};
 use crate::source::{Cursor, Flow, SourceRecord, SourceTopic, Visitor, checksum};
@@ -28,8 +29,6 @@ pub(super) const TURN_MAX: Duration = Duration::from_secs(10);
 /// Other tasks get the thread after this many bytes of records.
 const YIELD_BYTES: usize = 256 << 10;
 const WRITE_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
-/// The value of `--accept` that confirms a source of schemas, although it lacks those of the next records.
-const UNKNOWN_SCHEMAS: &str = "unknown-schemas";
 
 pub(super) struct Turn<'a> {
     pub shared: &'a Shared,
@@ -59,11 +58,7 @@ pub(super) struct Turn<'a> {
     skipped: u64,
     record_bytes: usize,
     first_bad_row: Option<String>,
-    /// Whether the schema of any value was found, or any value needs none.
-    has_known_value: bool,
-    has_unknown_schema: bool,
-    /// Whether any value has got something from its schema.
-    has_fitting_value: bool,
+    fit: Fit,
     /// An error of the writer, after which its rows cannot be used.
     pub failure: Option<TableError>,
 }
@@ -94,6 +89,7 @@ impl<'a> Turn<'a> {
                 remembered.decoding.clone(),
                 table.state.is_upsert,
             ),
+            fit: Fit::new(remembered.findings.unfit_run),
             remembered,
             ends: round.remaining.clone(),
             keys: KeyWatch::default(),
@@ -112,9 +108,6 @@ impl<'a> Turn<'a> {
             skipped: 0,
             record_bytes: 0,
             first_bad_row: None,
-            has_known_value: false,
-            has_unknown_schema: false,
-            has_fitting_value: false,
             failure: None,
         }
     }
@@ -238,24 +231,16 @@ impl<'a> Turn<'a> {
         resolved: &Resolved<'_>,
         pushed: Result<Option<String>, DataError>,
     ) -> Result<(), TableError> {
-        let fits = self.writer.observed().last_fits;
-        let (is_known, is_unknown) = if resolved.is_from_file {
-            (fits == Some(true), fits == Some(false))
-        } else {
-            let is_unknown = matches!(pushed, Ok(Some(_)))
-                && resolved.lacks_schema(self.writer.columns().has_typed_fields());
-            (record.value.is_some_and(|value| !is_null_envelope(value)) && !is_unknown, is_unknown)
+        let error = pushed.map_err(|error| self.failure.insert(error.into()).clone())?;
+        let reason = || {
+            let error = error.as_deref().unwrap_or("the schema declares none of the value's fields");
+            format!("offset {} of {}: {error}", record.offset, self.topic.log(record.partition))
         };
-        if let Some(fits) = fits {
-            self.remembered.findings.count_value(fits);
-            self.has_fitting_value |= fits;
-        }
-        self.has_known_value |= is_known;
-        self.has_unknown_schema |= is_unknown;
-        if let Some(error) = pushed.map_err(|error| self.failure.insert(error.into()).clone())? {
-            let log = self.topic.log(record.partition);
+        let lacks_schema = error.is_some() && resolved.lacks_schema(self.writer.columns().has_typed_fields());
+        self.fit.count(record, resolved, self.writer.observed(), lacks_schema, reason);
+        if error.is_some() {
             self.bad_rows += 1;
-            self.first_bad_row.get_or_insert_with(|| format!("offset {} of {log}: {error}", record.offset));
+            self.first_bad_row.get_or_insert_with(reason);
         }
         self.rows += 1;
         Ok(())
@@ -279,32 +264,15 @@ impl<'a> Turn<'a> {
         self.is_full |= memory >= self.bytes_max;
     }
 
-    /// Error rows are permanent, so a source of schemas that is new to the table must know at least one value.
-    fn check_schema_source(&mut self) -> Result<(), TableError> {
-        let source = self.shared.decoding.schema_source(&self.remembered.decoding.current);
-        if self.position.notes().schema_source == Some(source)
-            || !(self.has_known_value || self.has_unknown_schema)
-        {
-            return Ok(());
+    fn check_fit(&mut self) -> Result<(), TableError> {
+        let (method, accepted) = (&self.remembered.decoding.current, &self.shared.options.accepted);
+        let source = self.shared.decoding.schema_source(method);
+        self.fit.check(method, self.position.notes().schema_source != Some(source), accepted)?;
+        check_rounding(self.writer.observed(), accepted)?;
+        self.remembered.findings.unfit_run = self.fit.unfit_run;
+        if self.fit.has_values() {
+            self.position.confirm_schema_source(source);
         }
-        if !self.has_known_value && !self.shared.options.accepted.iter().any(|id| id == UNKNOWN_SCHEMAS) {
-            let first = self.first_bad_row.as_deref().unwrap_or("it declares none of their fields");
-            let problem = match self.remembered.decoding.current.has_file() {
-                true => "the schema file fits none of the next records",
-                false => "no schema was found for any of the next records",
-            };
-            return Err(TableError::paused(
-                format!("{problem} ({first})"),
-                &format!(
-                    "check --registry and --schema-file, or store the values only in kafka_raw with \
-                     --accept {UNKNOWN_SCHEMAS}"
-                ),
-            ));
-        }
-        if !self.has_fitting_value && self.remembered.decoding.current.schema.is_some() {
-            self.remembered.findings.count_unfit_run();
-        }
-        self.position.confirm_schema_source(source);
         Ok(())
     }
 
@@ -316,7 +284,7 @@ impl<'a> Turn<'a> {
         round: &mut Round,
     ) -> Result<(), TableError> {
         self.failure.take().map_or(Ok(()), Err)?;
-        self.check_schema_source()?;
+        self.check_fit()?;
         if let Some(columns) = self.writer.reshaped_columns() {
             (round.reshaped, round.remaining, round.error) = (Some(columns), self.ends, None);
             return Ok(());

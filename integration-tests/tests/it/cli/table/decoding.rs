@@ -14,6 +14,12 @@ fn warnings(lake: &Lake) -> String {
     lake.table("status t", 0)["warnings"].to_string()
 }
 
+/// Runs `sync --once`, and returns why the table is paused.
+#[track_caller]
+fn pause(lake: &Lake, arguments: &str) -> String {
+    lake.table(&format!("sync --once {arguments}"), 1)["error"].to_string()
+}
+
 fn schema_file(lake: &Lake, name: &str, schema: &str) -> String {
     let file = lake.directory.path().join(name);
     std::fs::write(&file, schema).expect("a file");
@@ -32,9 +38,9 @@ fn an_inferred_schema_evolves_without_the_option() {
     }
     lake.produce("t", "{\"n\":2.5}\n{\"n\":\"none\"}\nnot JSON\n");
     for text in [notes(&lake, "t"), warnings(&lake)] {
-        assert!(text.contains("n (long), n_2 (double)") && text.contains("column n_2 is null"), "{text}");
+        assert!(text.contains("n (long), n_2 (string)"), "{text}");
     }
-    assert_eq!(fields(&lake.table("status t", 0), "bad_rows decoding"), json!([2, "--infer-schema"]));
+    assert_eq!(fields(&lake.table("status t", 0), "bad_rows decoding"), json!([1, "--infer-schema"]));
     lake.assert_exact("t", 6, 0);
 }
 
@@ -81,45 +87,88 @@ fn a_schema_file_is_remembered_until_another_replaces_it() {
     assert!(notes(&lake, &other).contains("values are now decoded with --schema-file"));
     lake.produce("t", r#"{"a":3}"#);
     assert!(lake.table("sync --once t", 1)["error"].to_string().contains("declares none of their fields"));
-    for text in [notes(&lake, "t --accept unknown-schemas"), warnings(&lake)] {
-        assert!(text.contains("the schema fits none of 1 record"), "{text}");
-    }
+    assert_eq!(notes(&lake, "t --accept unknown-schemas"), "");
     lake.assert_exact("t", 3, 0);
 }
 
 #[test]
-fn fields_of_mixed_kinds_are_named() {
+fn the_fields_that_inference_leaves_out_are_named() {
     let broker = options().start();
     let lake = Lake::new(&broker);
     lake.ottla("topic create t");
-    lake.produce("t", "{\"city\":\"Oslo\",\"n\":1,\"lines\":[{\"sku\":1},{\"sku\":\"a\"}]}\n{\"city\":0}\n");
+    let rare = Vec::from_iter((0..501).map(|n| format!(r#""rare{n}":1"#))).join(",");
+    lake.produce("t", &format!("{{{rare}}}\n{}", "{\"id\":1}\n".repeat(2)));
     let inferred = text(&run(&broker, &words("schema infer t")).stderr).to_string();
     for text in [inferred, notes(&lake, "t --infer-schema"), warnings(&lake)] {
-        assert!(text.contains("strings have quotes: city, lines[].sku"), "{text}");
+        assert!(text.contains("these fields are only in kafka_raw: rare499, rare500"), "{text}");
+    }
+    lake.produce("t", r#"{"id":2,"late":1}"#);
+    assert!(notes(&lake, "t").contains("rare500, late"));
+    lake.assert_exact("t", 4, 0);
+}
+
+#[test]
+fn a_sample_without_usable_json_is_refused_with_the_reason() {
+    let broker = options().set("message.max.bytes", 16 << 20).start();
+    let lake = Lake::new(&broker);
+    let (deep, large) = ("[".repeat(101) + &"]".repeat(101), format!("[{}0]", "0,".repeat(4_000_000)));
+    for (topic, value, reason) in [
+        ("text", "id=1", "it is not JSON"),
+        ("deep", &deep, "100 levels deep"),
+        ("large", &large, "too large"),
+    ] {
+        lake.ottla(&format!("topic create {topic}"));
+        lake.produce(topic, value);
+        let output = run(&broker, &["schema", "infer", topic]);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        for text in [text(&output.stderr).to_string(), pause(&lake, &format!("{topic} --infer-schema"))] {
+            assert!(text.contains(reason), "{text}");
+        }
+    }
+    lake.produce("text", r#"{"id":2}"#);
+    assert_eq!(fields(&lake.table("sync --once text --infer-schema", 0), "bad_rows"), json!([1]));
+}
+
+#[test]
+fn a_table_pauses_while_its_latest_records_do_not_fit() {
+    let broker = options().start();
+    for bad in ["not JSON\n", "{\"b\":1}\n", "{\"a\":\"text\"}\n"] {
+        let lake = Lake::new(&broker);
+        lake.ottla("topic create t");
+        lake.produce("t", &format!("{{\"a\":1}}\n{}", bad.repeat(9)));
+        notes(&lake, &schema_file(&lake, "a.json", r#"{"properties":{"a":{"type":"integer"}}}"#));
+        lake.produce("t", bad);
+        assert!(pause(&lake, "t").contains("10 consecutive records do not fit the schema (offset 10 of t-0"));
+        lake.produce("t", r#"{"a":2}"#);
+        notes(&lake, "t");
+        lake.produce("t", &bad.repeat(10));
+        assert!(pause(&lake, "t").contains("--accept unknown-schemas"));
+        notes(&lake, "t --accept unknown-schemas");
+        lake.produce("t", bad);
+        notes(&lake, "t");
+        lake.assert_exact("t", 23, 0);
+        lake.ottla("topic delete t --yes");
     }
 }
 
 #[test]
-fn only_columns_that_round_whole_numbers_are_named() {
+fn a_declared_double_rounds_whole_numbers_only_on_request() {
     let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
     let number = json!({"type": "number"});
     let schema = json!({"properties": {"id": number, "sum": number, "ratio": number}}).to_string();
-    for is_inferred in [true, false] {
-        let lake = Lake::new(&broker);
-        if is_inferred {
-            lake.ottla("topic create t");
-            let lines = [
-                r#"{"id":1234567890123456789,"ratio":0.99999999999999999999}"#,
-                r#"{"id":1.0,"ratio":6.0221407600000001234e23}"#,
-                r#"{"sum":1234567890123456789.0,"ratio":1152921504606846976}"#,
-            ];
-            lake.produce("t", &lines.join("\n"));
-        }
-        let file = schema_file(&lake, "a.json", &schema);
-        for text in [notes(&lake, if is_inferred { "t --infer-schema" } else { &file }), warnings(&lake)] {
-            let is_named = |name: &str| text.contains(&format!("column {name} is a double and has rounded"));
-            assert_eq!(["id", "sum", "ratio"].map(is_named), [true, true, false], "{text}");
-        }
+    let lines = [
+        r#"{"id":1234567890123456789,"ratio":0.99999999999999999999}"#,
+        r#"{"id":1.0,"ratio":6.0221407600000001234e23}"#,
+        r#"{"sum":1234567890123456789.0,"ratio":1152921504606846976}"#,
+    ];
+    lake.produce("t", &lines.join("\n"));
+    let file = schema_file(&lake, "a.json", &schema);
+    assert!(pause(&lake, &file).contains("column id is a double, and would round"));
+    for text in [notes(&lake, &format!("{file} --accept rounded-numbers")), warnings(&lake)] {
+        let is_named = |name: &str| text.contains(&format!("column {name} is a double and has rounded"));
+        assert_eq!(["id", "sum", "ratio"].map(is_named), [true, true, false], "{text}");
     }
 }
 
@@ -150,27 +199,7 @@ fn binary_values_are_refused_for_an_inferred_table() {
     assert_eq!(notes(&lake, "t --infer-schema"), "");
     let error = lake.table("sync --once t --value-type binary", 1)["error"].to_string();
     assert!(error.contains("--value-type binary cannot be used"), "{error}");
-    lake.produce("t", &"not JSON\n".repeat(10));
-    let text = notes(&lake, "t");
-    assert!(text.contains("fits none of 10 records") && !text.contains("--schema-file"), "{text}");
     assert_eq!(lake.table("status t", 0)["decoding"], "--infer-schema");
-}
-
-#[test]
-fn a_warning_about_null_cells_ends_with_the_last_error_row_of_an_upsert_table() {
-    let broker = options().start();
-    let lake = Lake::new(&broker);
-    lake.ottla("topic create t");
-    let sync = |value: &str| {
-        said_with(&broker, &["produce", "t", "-k", "\t"], format!("k\t{value}\n").as_bytes());
-        notes(&lake, "t --upsert --infer-schema");
-        warnings(&lake)
-    };
-    assert_eq!(sync(r#"{"n":1,"m":1}"#), "[]");
-    assert!(sync(r#"{"n":"none","m":1}"#).contains("column n is null"));
-    assert_eq!(sync(r#"{"n":2,"m":1}"#), "[]");
-    let text = sync(r#"{"n":2,"m":"none"}"#);
-    assert!(text.contains("column m is null") && !text.contains("column n is null"), "{text}");
 }
 
 #[test]
