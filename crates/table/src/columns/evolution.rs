@@ -80,7 +80,9 @@ impl<'a> Evolution<'a> {
                 Some(id) => (id, self.confirmation(id, source)),
                 None if may_add => {
                     let relation = self.mapping.has_similar(parent, source).then_some(Relation::Distinct);
-                    (self.add_column(parent, columns, &field.name, Shape::of(&field.kind)), relation)
+                    let id = self.add_column(parent, columns, &field.name, Shape::of(&field.kind));
+                    self.mapping.unquoted.extend(is_mixed(&field.kind).then_some(id));
+                    (id, relation)
                 }
                 None => {
                     slots.push(Slot::Unstored(field.name.clone()));
@@ -99,7 +101,7 @@ impl<'a> Evolution<'a> {
                 continue;
             };
             self.adapt(&mut columns[position], field, source, is_new_class)?;
-            let column_plan = self.plan_column(&mut columns[position], &field.kind)?;
+            let column_plan = self.plan_field(&mut columns[position], field, source)?;
             plan.columns.resize_with(plan.columns.len().max(position + 1), || None);
             match &mut plan.columns[position] {
                 Some(_) => plan.spellings.push((position, index, column_plan)),
@@ -268,6 +270,27 @@ impl<'a> Evolution<'a> {
         Field::optional(id, name, kind)
     }
 
+    /// Text has quotes only in a column whose fields are all JSON, and none of which is declared to have text.
+    fn plan_field(
+        &mut self,
+        column: &mut Field,
+        field: &typed::Field,
+        source: &Source,
+    ) -> Result<Plan, ColumnError> {
+        // Only a writer can rewrite the column. `verify` compares the rows as they are.
+        let is_writer = self.answers.accepted.is_some();
+        if is_writer && (is_mixed(&field.kind) || !source.is_json()) && self.mapping.is_quoted(column.id) {
+            self.replace(column, column.kind.clone());
+        }
+        Ok(match self.plan_column(column, &field.kind)? {
+            Plan::Json if !self.mapping.is_quoted(column.id) => {
+                self.mapping.unquoted.insert(column.id);
+                Plan::Cast(None)
+            }
+            plan => plan,
+        })
+    }
+
     fn plan_column(&mut self, column: &mut Field, kind: &typed::Type) -> Result<Plan, ColumnError> {
         match (Shape::of(kind), &mut column.kind) {
             (Shape::Primitive(wanted), Type::Primitive(actual)) => {
@@ -298,6 +321,13 @@ impl<'a> Evolution<'a> {
             (Shape::Map(kind), Type::Map(entry)) => self.plan_column(&mut entry[1], kind),
             _ => Err(unfit_error(column)),
         }
+    }
+}
+
+fn is_mixed(kind: &typed::Type) -> bool {
+    match kind {
+        typed::Type::List(inner) | typed::Type::Map(inner) => is_mixed(inner),
+        kind => *kind == typed::Type::Mixed,
     }
 }
 

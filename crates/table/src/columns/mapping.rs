@@ -43,6 +43,9 @@ pub(super) struct Mapping {
     /// The columns that several fields of one version share. Ottla 0.1.4 pauses at these too.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub respelled: BTreeSet<i32>,
+    /// The columns that store a field of the class `json` as plain text. Ottla 0.1.4 pauses at these too.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unquoted: BTreeSet<i32>,
 }
 
 /// A version of a record type, as it is stored in one struct.
@@ -123,6 +126,11 @@ impl Source {
     /// Its name and its former names, as columns would have them.
     pub fn sql_names(&self) -> impl Iterator<Item = String> {
         [self.name()].into_iter().chain(self.former_names()).map(sql_name)
+    }
+
+    /// Whether it may have any value, also as the element of a list or the value of a map.
+    pub fn is_json(&self) -> bool {
+        self.class.trim_end_matches('>').ends_with("json")
     }
 
     /// What identifies the field within its record type.
@@ -259,6 +267,13 @@ impl Mapping {
 
     pub fn successor(&self, id: i32) -> i32 {
         self.former.iter().find(|former| former.id == id).map_or(id, |former| former.successor)
+    }
+
+    /// Whether the strings of a column are JSON, in which text has quotes. A column has only one spelling.
+    pub fn is_quoted(&self, id: i32) -> bool {
+        self.fields.iter().find(|binding| binding.id == id).is_some_and(|first| first.source.is_json())
+            && !self.unquoted.contains(&id)
+            && self.former.iter().all(|former| former.successor != id)
     }
 
     fn binding(&self, slot: &Slot) -> Option<&Binding> {

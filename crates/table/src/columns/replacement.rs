@@ -22,6 +22,9 @@ pub(super) struct Former {
     /// Whether it had structs, lists or maps that became JSON.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_flattened: bool,
+    /// Whether its strings were JSON. Those of a successor are plain text.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_quoted: bool,
 }
 
 impl Evolution<'_> {
@@ -48,6 +51,7 @@ impl Evolution<'_> {
     }
 
     pub fn retire(&mut self, old: Field, successor: &Field) {
+        let is_quoted = self.mapping.is_quoted(old.id);
         for binding in self.mapping.fields.iter_mut().filter(|binding| binding.id == old.id) {
             binding.id = successor.id;
         }
@@ -61,6 +65,7 @@ impl Evolution<'_> {
             id: old.id,
             successor: successor.id,
             is_flattened: !is_nested_alike(&old.kind, &successor.kind, |_, _| true),
+            is_quoted,
             schema: Schema::new(vec![old]).to_json(),
         });
     }
@@ -139,7 +144,12 @@ impl Columns {
     pub(crate) fn source_of(&self, id: i32) -> Option<(&str, bool)> {
         let id = self.successor(id);
         let source = &self.current.mapping.fields.iter().find(|binding| binding.id == id)?.source;
-        Some((source.name(), source.class == "json"))
+        Some((source.name(), source.class == "json" && self.current.mapping.is_quoted(id)))
+    }
+
+    /// Whether the strings of a former column were JSON.
+    pub(crate) fn was_quoted(&self, id: i32) -> bool {
+        self.current.mapping.former.iter().any(|former| former.id == id && former.is_quoted)
     }
 
     pub(crate) fn is_union(&self, id: i32) -> bool {

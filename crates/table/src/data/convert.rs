@@ -96,8 +96,14 @@ fn cast_column<'a>(
     node: &Node,
     output: &mut Batch,
 ) -> Result<Option<(i32, Primitive)>, DataError> {
+    let are_quoted = Vec::from_iter(sources.iter().map(|source| input.columns.was_quoted(source.id)));
     while let Some((definition, repetition)) = input.levels(sources[0]) {
         let mut values = Vec::from_iter(sources.iter().map(|source| input.value(source)));
+        values
+            .iter_mut()
+            .zip(&are_quoted)
+            .filter(|(_, is_quoted)| **is_quoted)
+            .for_each(|(it, _)| unquote(it));
         values.retain(|value| !value.is_null());
         if values.windows(2).any(|pair| pair[0] != pair[1]) {
             let problem = format!(
@@ -124,6 +130,21 @@ fn cast_column<'a>(
         }
     }
     Ok(None)
+}
+
+/// Turns strings with JSON into the values that they spell.
+fn unquote(value: &mut Value<'_>) {
+    match value {
+        Value::List(elements) => elements.iter_mut().for_each(unquote),
+        Value::Map(entries) => entries.iter_mut().for_each(|(_, value)| unquote(value)),
+        Value::String(json) => match Value::parse_json(json.as_bytes()) {
+            Ok(Value::String(text)) => *json = text.into_owned().into(),
+            // The text of a number is written without quotes, and so is this.
+            Ok(_) => *value = Value::Number(std::mem::take(json)),
+            Err(_) => {}
+        },
+        _ => {}
+    }
 }
 
 /// Reads the values of columns one after the other.

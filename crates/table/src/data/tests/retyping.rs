@@ -165,3 +165,44 @@ fn a_protobuf_rename_that_nobody_has_confirmed_is_reported() {
     table.stored.2 = table.stored.2.take().map(|mapping| mapping.replace(r#","relation":"same""#, ""));
     assert_eq!(table.open().unwrap().unconfirmed_renames(), [("price".to_owned(), "price", "weight")]);
 }
+
+#[test]
+fn a_json_schema_with_text_and_other_types_gives_plain_text() {
+    for kind in [
+        r#"{"type":["integer","string"]}"#,
+        r#"{"anyOf":[{"type":"number"},{"oneOf":[{"type":"string"},{"type":"null"}]}]}"#,
+        r#"{"enum":[17,"17"]}"#,
+    ] {
+        let (mut table, record) = (Table::new(), json_schema(&format!(r#""n":{kind}"#)));
+        for value in ["17", "17.0", r#""17""#, r#""a\tb""#] {
+            assert_eq!(table.push(&record, &format!(r#"{{"n":{value}}}"#)), None);
+        }
+        assert_eq!(table.rows(), ["n=17", "n=17", "n=17", "n=a\tb"], "{kind}");
+        assert_eq!(table.rewrites, 0);
+    }
+}
+
+/// Ottla 0.1.4 has stored a field with several types as it stores an open one.
+#[test]
+fn a_column_of_json_loses_its_quotes_when_it_gets_plain_text() {
+    let of = |kind: &str| json_schema(&format!(r#""n":{kind},"m":{{"type":"array","items":{kind}}}"#));
+    for later in [r#"{"type":["integer","string"]}"#, r#"{"type":"string"}"#] {
+        let (mut table, json) = (Table::new(), r#"{"n":"a\tb","m":["c\td"]}"#);
+        table.push(&of("{}"), json);
+        table.commit();
+        assert!(table.rows()[0].contains(r"a\tb m=[c\td]"));
+        table.push(&of(later), json);
+        table.push(&of("{}"), json);
+        let rows = table.rows();
+        assert!(rows.iter().all(|row| row == "n=a\tb m=[c\td]"), "{rows:?}");
+        assert_eq!(table.rewrites, 1);
+    }
+}
+
+#[test]
+fn empty_undeclared_values_do_not_keep_the_record() {
+    let (mut table, record) = (Table::new(), json_schema(r#""n":{"type":"integer"}"#));
+    table.push(&record, r#"{"n":1,"tags":[],"more":{"a":{},"b":null}}"#);
+    table.push(&record, r#"{"n":1,"tags":[0]}"#);
+    assert_eq!(Vec::from_iter(table.rows().iter().map(|row| row.contains("raw"))), [false, true]);
+}

@@ -37,9 +37,8 @@ fn an_inferred_schema_evolves_without_the_option() {
         assert_eq!(notes(&lake, "t"), "");
     }
     lake.produce("t", "{\"n\":2.5}\n{\"n\":\"none\"}\nnot JSON\n");
-    for text in [notes(&lake, "t"), warnings(&lake)] {
-        assert!(text.contains("n (long), n_2 (string)"), "{text}");
-    }
+    assert!(notes(&lake, "t").contains("string"));
+    assert_eq!(warnings(&lake), "[]");
     assert_eq!(fields(&lake.table("status t", 0), "bad_rows decoding"), json!([1, "--infer-schema"]));
     lake.assert_exact("t", 6, 0);
 }
@@ -68,7 +67,7 @@ fn inference_unwraps_change_events_and_ignores_placeholders() {
     );
     assert!(notes(&lake, "t --upsert --infer-schema").contains("placeholder"));
     produce(&[event(4, "c", json!({"n": 0.5}))]);
-    assert!(notes(&lake, "t").contains("n_2"));
+    assert!(notes(&lake, "t").contains("double"));
     lake.assert_exact("t", 3, 0);
 }
 
