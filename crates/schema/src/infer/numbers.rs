@@ -39,6 +39,11 @@ impl Extent {
         if let Ok(number) = text.parse::<i64>() {
             return Extent::new(whole.len() as i64, 0, false, number.unsigned_abs() > DOUBLE_WHOLE_MAX);
         }
+        // Most long fractions were printed from a double.
+        let is_printed = |double: f64| double.to_string() == text;
+        if !has_exponent && !fraction.is_empty() && text.parse().is_ok_and(is_printed) {
+            return Extent::new(whole.len() as i64, fraction.len() as i64, true, false);
+        }
         let digits = Digits::parse(text).expect("it is a JSON number");
         Extent::new(
             digits.significant.len() as i64 + digits.exponent,

@@ -325,7 +325,8 @@ fn push_primitive(column: &mut Column, kind: Primitive, value: &Value<'_>) -> Op
             column.push_double(double);
             // A number is preserved if the double prints with the same digits, as all short numbers do.
             let is_short = text.len() <= f64::DIGITS as usize && double.is_normal();
-            return Some(is_short || significant_digits(text) == significant_digits(&format!("{double:e}")));
+            let is_same = || significant_digits(text) == significant_digits(&format!("{double:e}"));
+            return Some(is_short || double.to_string() == *text || is_same());
         }
         (Primitive::Timestamp | Primitive::Timestamptz, Value::Timestamp(timestamp)) => {
             let micros =
