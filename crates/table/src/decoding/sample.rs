@@ -62,7 +62,7 @@ pub fn infer_schema<'a>(
         let decoding = decoding.with_inference();
         let table = decoding.applied_to(&Default::default());
         let mut resolver = Resolver::new(&decoding, topic.name(), table, is_upsert);
-        let sample = Sample::take(&source, &topic, &mut resolver, offsets).await;
+        let sample = Sample::take(&source, &topic, &mut resolver, None, offsets).await;
         match &sample.error {
             Some(error @ TableError::Retry(_)) => return Err(InferError::Unavailable(error.to_string())),
             Some(error @ TableError::Paused { .. }) => return Err(InferError::Sample(error.to_string())),
@@ -107,11 +107,13 @@ impl Sample {
         Sample { values, bytes: 0, unusable: BTreeMap::new(), error: None }
     }
 
-    /// `offsets` has the unread offsets of each partition. One that fails is left out.
+    /// `first` is a value that was already read, and `offsets` has the unread offsets of each partition. One that
+    /// fails is left out.
     pub async fn take(
         source: &Source,
         topic: &SourceTopic,
         resolver: &mut Resolver<'_>,
+        first: Option<&[u8]>,
         mut offsets: Vec<(i32, Range<i64>)>,
     ) -> Sample {
         offsets.retain(|(_, offsets)| !offsets.is_empty());
@@ -119,6 +121,7 @@ impl Sample {
         offsets.truncate(PARTITIONS_MAX);
         let quarter = Sample::BYTES_MAX / offsets.len().max(1) / 4;
         let mut reader = SampleReader { sample: resolver.new_sample(), resolver, bytes_max: 0 };
+        first.into_iter().for_each(|json| reader.sample.add(json));
         for (index, offsets) in offsets {
             let (log, mut cursor) = (topic.log(index), Cursor::new(offsets.clone()));
             let mut read = reader.read(source, log, &mut cursor, 3 * quarter).await;
@@ -133,7 +136,7 @@ impl Sample {
         reader.sample
     }
 
-    pub fn add(&mut self, json: &[u8]) {
+    pub(super) fn add(&mut self, json: &[u8]) {
         self.bytes += json.len();
         if let Err(error) = self.values.add(json) {
             self.count_unusable(&error.to_string());

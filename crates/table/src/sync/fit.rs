@@ -40,17 +40,18 @@ impl Fit {
         reason: impl FnOnce() -> String,
     ) {
         let fits = observed.last_fits;
+        let has_value = record.value.is_some_and(|value| !is_null_envelope(value));
         let is_unknown =
             lacks_schema || (fits == Some(false) && (resolved.is_from_file || resolved.is_inferred));
         self.has_unknown_schema |= is_unknown;
         self.has_known_value |= match resolved.is_from_file {
             true => fits == Some(true),
-            false => !is_unknown && record.value.is_some_and(|value| !is_null_envelope(value)),
+            false => has_value && !is_unknown,
         };
         if is_unknown || fits == Some(false) || observed.last_violates_json_schema {
             self.unfit_run = UNFIT_RUN_MIN.min(self.unfit_run + 1);
             self.unfit_reason.get_or_insert_with(reason);
-        } else if fits.is_some() || resolved.is_plain() {
+        } else if fits.is_some() || (has_value && resolved.is_plain()) {
             (self.unfit_run, self.unfit_reason) = (0, None);
         }
     }
@@ -79,11 +80,11 @@ impl Fit {
             false if self.unfit_run < UNFIT_RUN_MIN => return Ok(()),
             false => format!("at least {UNFIT_RUN_MIN} consecutive records do not fit the schema"),
         };
-        let options = if method.infers() { "" } else { ", --registry and --schema-file" };
+        let options = if method.infers() { "" } else { "--registry, --schema-file and " };
         Err(TableError::paused(
             format!("{problem} ({reason})"),
             &format!(
-                "check the format that the producers write{options}, or store what does not fit only in kafka_raw \
+                "check {options}the format that the producers write, or store what does not fit only in kafka_raw \
                  with --accept {UNKNOWN_SCHEMAS}"
             ),
         ))

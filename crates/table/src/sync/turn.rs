@@ -213,12 +213,11 @@ impl<'a> Turn<'a> {
     ) -> Result<Resolved<'r>, TableError> {
         let unread = self.ends.iter().map(|&(index, end)| {
             let next = self.position.partitions()[&index].next_offset;
-            (index, if index == record.partition { record.offset } else { next }..end)
+            (index, if index == record.partition { record.offset + 1 } else { next }..end)
         });
-        let sample =
-            Sample::take(&self.shared.tables.source, self.topic, &mut self.resolver, unread.collect());
-        let mut sample = self.slot.wait(held + Sample::BYTES_MAX, sample).await;
-        resolved.inferred_json().into_iter().for_each(|json| sample.add(json));
+        let (source, first) = (&self.shared.tables.source, resolved.inferred_json());
+        let sample = Sample::take(source, self.topic, &mut self.resolver, first, unread.collect());
+        let sample = self.slot.wait(held + Sample::BYTES_MAX, sample).await;
         self.resolver.evolve(&sample);
         drop(sample);
         self.slot.wait(held, self.resolver.resolve(record)).await

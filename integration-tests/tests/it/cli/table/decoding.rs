@@ -85,7 +85,9 @@ fn a_schema_file_is_remembered_until_another_replaces_it() {
     let other = schema_file(&lake, "b.json", r#"{"properties":{"b":{"type":"integer"}}}"#);
     assert!(notes(&lake, &other).contains("values are now decoded with --schema-file"));
     lake.produce("t", r#"{"a":3}"#);
-    assert!(lake.table("sync --once t", 1)["error"].to_string().contains("declares none of their fields"));
+    assert!(
+        lake.table("sync --once t", 1)["error"].to_string().contains("declares none of the value's fields")
+    );
     assert_eq!(notes(&lake, "t --accept unknown-schemas"), "");
     lake.assert_exact("t", 3, 0);
 }
