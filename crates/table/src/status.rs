@@ -15,7 +15,7 @@ use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
 use crate::maintenance::ROLLED_BACK;
 use crate::source::{Cursor, Listing, SourceTopic};
 use crate::tables::Tables;
-use crate::upsert::{check_keys, check_tombstones};
+use crate::upsert::check_state;
 use crate::warnings;
 
 const CONCURRENT_TABLES: usize = 16;
@@ -153,7 +153,7 @@ async fn add_state(
         status.retention_left_ms = (broken.kind == BreakKind::Gap).then_some(0);
         return Err(broken.pause());
     }
-    notes.upsert.as_ref().map_or(Ok(()), |it| check_tombstones(it).and(check_keys(it)))?;
+    check_state(&state, &survey.position)?;
     // This user's failure to read the topic does not mean that the writer is paused.
     let unknown = |error: TableError| TableError::Retry(format!("the lag is unknown: {error}"));
     let (lag, age_ms) = measure_lag(tables, topic, &survey).await.map_err(unknown)?;

@@ -7,7 +7,8 @@ use ottla_schema::infer::{COLUMNS_MAX, Inferred, OMITTED_MAX};
 use crate::columns::Columns;
 use crate::commit::State;
 use crate::decoding::Findings;
-use crate::position::{KeyFields, Position};
+use crate::position::Position;
+use crate::upsert::Incident;
 
 /// The number of names that one warning lists.
 const NAMES_MAX: usize = 5;
@@ -30,13 +31,10 @@ impl Warning {
 }
 
 pub(crate) fn of(state: &State) -> Vec<Warning> {
-    let upsert = state.position.as_ref().and_then(|position| position.notes().upsert.as_ref());
-    let compares_values = upsert.is_some_and(|notes| !notes.has_plain_keys);
     let mut warnings = of_columns(&state.columns, &state.merge_id());
     warnings.extend(of_inference(&state.decoding.inferred));
-    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, compares_values)));
-    warnings
-        .extend(state.position.iter().flat_map(|position| of_upserts(position, has_rewritten_keys(state))));
+    warnings.extend(state.findings.iter().flat_map(|findings| of_findings(findings, state)));
+    warnings.extend(state.position.iter().flat_map(|position| of_upserts(position, state)));
     warnings.iter_mut().for_each(|warning| warning.text = state.with_options(&warning.text));
     warnings
 }
@@ -49,6 +47,12 @@ pub(crate) fn has_rewritten_keys(state: &State) -> bool {
 }
 
 /// `merge_id` is the value of `--accept` that merges split fields.
+/// Whether Ottla 0.1.4 may have taken one key of an upsert table for two.
+pub(crate) fn may_have_doubled_keys(state: &State) -> bool {
+    let notes = state.position.as_ref().and_then(|position| position.notes().upsert.as_ref());
+    notes.is_some_and(|notes| notes.has_plain_keys) && state.findings.iter().any(|it| it.has_mixed_keys)
+}
+
 pub(crate) fn of_columns(columns: &Columns, merge_id: &str) -> Vec<Warning> {
     let mut warnings = Vec::from_iter(columns.splits().into_iter().map(|split| {
         let remedy = match split.merged {
@@ -107,7 +111,7 @@ pub(crate) fn of_inference(inferred: &Inferred) -> Option<Warning> {
     }))
 }
 
-fn of_findings(findings: &Findings, compares_values: bool) -> Vec<Warning> {
+fn of_findings(findings: &Findings, state: &State) -> Vec<Warning> {
     let rounded = findings.rounded_columns.iter().map(|name| {
         format!(
             "column {name} is a double and has rounded a large whole number, so different numbers may be equal in \
@@ -117,7 +121,7 @@ fn of_findings(findings: &Findings, compares_values: bool) -> Vec<Warning> {
     let merged = findings.merged_branches.iter().map(|names| {
         format!("equal values of a union now share a column, so new values have moved from {names}")
     });
-    let keys = (findings.has_mixed_keys && !compares_values).then(|| {
+    let keys = (findings.has_mixed_keys && !state.is_upsert).then(|| {
         "equal keys may differ in their bytes, because their schema id, Connect schema or JSON format has changed; \
          a query that compares kafka_key_raw or kafka_key can take one key for two"
             .to_owned()
@@ -130,34 +134,32 @@ fn listed(names: &[&str]) -> String {
     if names.len() > NAMES_MAX { format!("{shown} and {} more", names.len() - NAMES_MAX) } else { shown }
 }
 
-fn of_upserts(position: &Position, has_rewritten_keys: bool) -> Vec<Warning> {
+fn of_upserts(position: &Position, state: &State) -> Vec<Warning> {
     let Some(notes) = &position.notes().upsert else { return Vec::new() };
-    let key_fields = |fields: &Option<KeyFields>| {
-        let fields = fields.iter().flatten();
-        let names = fields.map(
-            |(name, is_text)| if *is_text == Some(true) { format!("{name} (text)") } else { name.clone() },
-        );
-        Vec::from_iter(names).join(", ")
-    };
+    let has = |incident: Incident| incident.has_occurred(notes);
+    // The user has accepted each of these, unless an earlier release has continued without asking.
+    let incidents = [
+        (
+            position.partitions().values().any(|at| at.first_offset > 0),
+            "the loss of the topic's first records",
+        ),
+        (position.notes().skipped_offsets > 0, "the loss of unread records"),
+        (has(Incident::RewrittenKeys), "a change of the keys of a compacted topic"),
+        (has(Incident::KeyFields) || notes.other_key_fields.is_some(), "a change of the keys' fields"),
+        (has(Incident::Order) || notes.has_tied_keys, "records of a key in an unknown order"),
+        (has(Incident::Truncation), "a truncation of unknown rows"),
+        (has(Incident::Snapshot) || notes.has_second_snapshot, "another snapshot of the source"),
+        (may_have_doubled_keys(state), "JSON keys in several spellings"),
+        (notes.partial_texts > 0, "Debezium's placeholders for unchanged values"),
+    ];
+    let incidents =
+        Vec::from_iter(incidents.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text))
+            .join("; ");
     let all = [
         (
-            "start",
-            position.partitions().values().any(|at| at.first_offset > 0),
-            "the topic's first records had been deleted before the table was created, so a key without a later \
-             record has no row"
-                .to_owned(),
-        ),
-        (
-            "returned",
-            notes.began_compacted && has_rewritten_keys,
-            "the table was created from a compacted topic whose keys have changed their schema or partition, so it \
-             may have rows for keys that were deleted before that"
-                .to_owned(),
-        ),
-        (
-            "skipped",
-            position.notes().skipped_offsets > 0,
-            "records were deleted before they were read, so their keys may have outdated rows".to_owned(),
+            "incidents",
+            !incidents.is_empty(),
+            format!("the table may differ from its source, because it has continued after {incidents}"),
         ),
         (
             "keyless",
@@ -165,47 +167,9 @@ fn of_upserts(position: &Position, has_rewritten_keys: bool) -> Vec<Warning> {
             format!("skipped {} without a key", counted(notes.keyless_records, "record")),
         ),
         (
-            "moved",
-            notes.has_moved_keys,
-            "some keys occur in several partitions, so the timestamps of their records have decided which is \
-             the latest"
-                .to_owned(),
-        ),
-        (
-            "tied",
-            notes.has_tied_keys,
-            "a key had records in several partitions with the same timestamp or out of order, so its row may be \
-             from the earlier one"
-                .to_owned(),
-        ),
-        (
-            "key fields",
-            notes.other_key_fields.is_some(),
-            format!(
-                "the fields of the keys have changed from {} to {}, so a row of the source may be in the table twice; \
-                 if its primary key has changed, write a snapshot to an empty topic and start a new table",
-                key_fields(&notes.key_fields),
-                key_fields(&notes.other_key_fields)
-            ),
-        ),
-        (
             "errors",
             notes.error_rows > 0,
             format!("values are missing in {} with a kafka_error", counted(notes.error_rows, "row")),
-        ),
-        (
-            "partial",
-            notes.has_partial_rows || notes.partial_texts > 0,
-            "Debezium has sent placeholders instead of large unchanged values; set REPLICA IDENTITY FULL on the \
-             source table, and take an incremental snapshot"
-                .to_owned(),
-        ),
-        (
-            "snapshot",
-            notes.has_second_snapshot,
-            "Debezium has taken another snapshot; rows that were deleted from the source while it was not \
-             streaming remain in this table, unless you write a snapshot to an empty topic and start a new table"
-                .to_owned(),
         ),
     ];
     let current = all.into_iter().filter(|(_, applies, _)| *applies);

@@ -182,10 +182,14 @@ async fn decode(record: &ConsumerRecord, decoder: &Decoder) -> Result<(Option<Bo
     };
     let effect = match decoder.view(record, Part::Value).await {
         View::Null => Ok(Effect::Delete),
-        View::Plain(value) => changes::of_plain(value).map(|change| change.effect),
+        View::Plain(value) => {
+            changes::of_plain(value).map(|change| change.effect).map_err(|error| error.to_string())
+        }
         View::Typed(typed) => typed
             .value()
-            .and_then(|value| changes::of_value(typed.reader.root(), value))
+            .and_then(|value| {
+                changes::of_value(typed.reader.root(), value).map_err(|error| error.to_string())
+            })
             .map(|change| change.effect),
         View::Undecodable(reason) => Err(reason),
         View::Unavailable(error) => Err(error.to_string()),

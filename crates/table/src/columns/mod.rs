@@ -131,6 +131,10 @@ impl Columns {
         self.needed(Fixed::Timestamp).id
     }
 
+    pub(crate) fn error_id(&self) -> i32 {
+        self.needed(Fixed::Error).id
+    }
+
     /// The ids of `kafka_partition`, `kafka_offset`, `kafka_key`, `kafka_key_raw` and `kafka_error`, from which an
     /// upsert table's index is built.
     pub fn key_ids(&self) -> Result<[i32; 5], ColumnError> {
@@ -144,13 +148,7 @@ impl Columns {
                 ))
             })
         };
-        Ok([
-            self.partition_id(),
-            self.offset_id(),
-            id(Fixed::Key)?,
-            id(Fixed::KeyRaw)?,
-            self.needed(Fixed::Error).id,
-        ])
+        Ok([self.partition_id(), self.offset_id(), id(Fixed::Key)?, id(Fixed::KeyRaw)?, self.error_id()])
     }
 
     #[cfg(test)]

@@ -68,6 +68,31 @@ impl Table {
         read_columns(&*self.store, file, ids).await
     }
 
+    /// The same for a file that need not have been committed.
+    pub(crate) async fn read_columns_at(
+        &self,
+        path: &str,
+        bytes: u64,
+        ids: &[i32],
+    ) -> Result<Bytes, TableError> {
+        let (path, deletes) = (path.to_owned(), Vec::new());
+        self.read_columns(
+            &LiveFile {
+                path,
+                bytes,
+                partitions: None,
+                offsets: None,
+                rows: 0,
+                spec_id: 0,
+                day: None,
+                added_at: Default::default(),
+                deletes,
+            },
+            ids,
+        )
+        .await
+    }
+
     /// Calls `each` with the digest of every row of a file that has not been deleted.
     pub async fn read_rows(
         &self,

@@ -14,7 +14,7 @@ pub(super) struct Batch {
 }
 
 /// Values are held in their widest type, so that files from before and after a type promotion look the same.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Column {
     pub definitions: Vec<i16>,
     /// Empty unless the column is inside a list or a map.
@@ -29,6 +29,7 @@ pub(super) struct Column {
 }
 
 /// The part of a column that belongs to one or more consecutive rows.
+#[derive(Clone)]
 pub(super) struct Span {
     pub levels: Range<usize>,
     pub values: Range<usize>,
@@ -58,22 +59,8 @@ impl Batch {
     /// Appends the rows of a batch with the same layout for which `keep` is true.
     pub fn append_selected(&mut self, layout: &Layout, source: &Batch, keep: &[bool]) {
         for ((column, source), leaf) in self.columns.iter_mut().zip(&source.columns).zip(&layout.leaves) {
-            let has_bytes = matches!(
-                leaf.kind,
-                Primitive::String
-                    | Primitive::Binary
-                    | Primitive::Decimal { .. }
-                    | Primitive::Uuid
-                    | Primitive::Fixed(_)
-            );
             for (row, _) in source.spans(leaf, 1).zip(keep).filter(|(_, is_kept)| **is_kept) {
-                column.definitions.extend_from_slice(&source.definitions[row.levels.clone()]);
-                column.repetitions.extend_from_slice(source.repetitions.get(row.levels).unwrap_or_default());
-                if has_bytes {
-                    row.values.for_each(|index| column.push_bytes(source.byte_value(index)));
-                } else {
-                    column.numbers.extend_from_slice(&source.numbers[row.values]);
-                }
+                column.append(leaf, source, &row);
             }
         }
         self.end_rows(keep.iter().filter(|is_kept| **is_kept).count());
@@ -99,6 +86,22 @@ impl Batch {
 }
 
 impl Column {
+    /// Appends rows of another column of the same leaf.
+    pub fn append(&mut self, leaf: &Leaf, source: &Column, rows: &Span) {
+        self.definitions.extend_from_slice(&source.definitions[rows.levels.clone()]);
+        self.repetitions.extend_from_slice(source.repetitions.get(rows.levels.clone()).unwrap_or_default());
+        match leaf.kind {
+            Primitive::String
+            | Primitive::Binary
+            | Primitive::Decimal { .. }
+            | Primitive::Uuid
+            | Primitive::Fixed(_) => {
+                rows.values.clone().for_each(|index| self.push_bytes(source.byte_value(index)));
+            }
+            _ => self.numbers.extend_from_slice(&source.numbers[rows.values.clone()]),
+        }
+    }
+
     pub fn push_levels(&mut self, definition: i16, repetition: i16) {
         self.definitions.push(definition);
         if self.is_repeated {

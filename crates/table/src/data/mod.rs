@@ -6,6 +6,7 @@
 mod batch;
 mod bounds;
 mod cast;
+mod cells;
 mod convert;
 mod decode;
 mod deletes;
@@ -25,6 +26,7 @@ use ottla_schema::typed::Reader;
 use parquet::errors::ParquetError;
 
 use crate::columns::ColumnError;
+pub(crate) use cells::{Cell, Edits, Part, read_cells, replace_cells};
 pub use convert::{Conversion, convert};
 pub use decode::read_offsets;
 pub use deletes::{read_position_deletes, write_position_deletes};
@@ -32,6 +34,7 @@ pub use keys::{Key, KeyedRow, read_keys};
 pub use merge::Merger;
 pub use row::is_null_envelope;
 pub(crate) use row::{Body, Observed};
+pub(crate) use verify::PartialDigest;
 pub use verify::{Identity, Row, Verdict, Verifier};
 pub use writer::Writer;
 

@@ -11,7 +11,7 @@ use ottla_schema::typed::{self, Reader, Value};
 use super::batch::Batch;
 use super::layout::{Kind, Layout, Node, required_error};
 use super::shred::{Fields, ROW_VALUES_MAX, Rejection, Shredded, Shredder};
-use super::{Content, DataError, Record};
+use super::{Content, DataError, Part, Record};
 use crate::columns::{Answers, Columns, Fixed, PlainColumn, Primitive, StructPlan};
 
 const NO_TIMESTAMP: i64 = -1;
@@ -33,8 +33,6 @@ pub(crate) enum Body<'a> {
         root: &'a typed::Type,
         value: Value<'a>,
         has_unknown_fields: bool,
-        /// The row's `kafka_error`, although its other columns have values.
-        flaw: Option<String>,
     },
     Undecodable(String),
 }
@@ -120,7 +118,7 @@ impl<'a> Record<'a> {
             (_, Content::Undecodable(reason)) => Body::Undecodable(reason.to_owned()),
             (_, Content::Typed { reader, body }) => match reader.read_noting_skips(body) {
                 Ok((value, has_unknown_fields)) => {
-                    Body::Typed { reader, root: reader.root(), value, has_unknown_fields, flaw: None }
+                    Body::Typed { reader, root: reader.root(), value, has_unknown_fields }
                 }
                 Err(error) => Body::Undecodable(format!("the value does not match its schema: {error}")),
             },
@@ -186,6 +184,31 @@ impl RowBuilder {
         let before = self.columns.clone();
         self.plans.insert(reader.id(), self.columns.plan(root, answers)?);
         Ok(before.schema() != self.columns.schema())
+    }
+
+    /// Where the row of a body has the value of a top-level field. A typed body must have been prepared.
+    pub fn part(&self, body: &Body<'_>, field: &str) -> Option<Part> {
+        let (position, is_member) = match (body, self.columns.plain_column()) {
+            (Body::Typed { reader, root, .. }, _) => {
+                let index = match root {
+                    typed::Type::Record(record) => {
+                        Some(record.fields.iter().position(|it| it.name == field)?)
+                    }
+                    _ => None,
+                };
+                let mut columns = self.plans.get(&reader.id())?.columns.iter();
+                (
+                    columns.position(|it| it.as_ref().is_some_and(|it| it.0 == index.unwrap_or(0)))?,
+                    index.is_none(),
+                )
+            }
+            (Body::Plain(_), PlainColumn::At(position)) => (position, true),
+            _ => return None,
+        };
+        Some(Part {
+            column: self.columns.schema().fields[position].id,
+            member: is_member.then(|| field.to_owned()),
+        })
     }
 
     /// Appends exactly one row, and returns its `kafka_error`. A typed body must have been prepared.
@@ -292,7 +315,7 @@ impl RowBuilder {
             .filter(|(position, _)| self.is_fixed.get(*position) != Some(&true));
         let mut filled = None;
         let error = match body {
-            Body::Typed { reader, root, value, has_unknown_fields, flaw } => {
+            Body::Typed { reader, root, value, has_unknown_fields } => {
                 shredder.is_lossy = *has_unknown_fields;
                 let plan = &self.plans[&reader.id()];
                 let fields = if matches!(root, typed::Type::Record(_) | typed::Type::Union(_)) {
@@ -303,7 +326,7 @@ impl RowBuilder {
                 };
                 if let Some(fields) = fields {
                     nodes.try_for_each(|(position, node)| shredder.field(node, position, plan, fields, 0))?;
-                    return Ok(flaw.as_deref());
+                    return Ok(None);
                 }
                 shredder.is_lossy = true;
                 (!value.is_null()).then_some("the value is not an object, which its schema requires")

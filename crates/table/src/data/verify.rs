@@ -7,10 +7,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 
 use super::batch::{Batch, Column, Span};
+use super::cells::{for_each_row, has_value, json_members};
 use super::decode::Decoder;
 use super::layout::{Kind, Layout, Leaf, Node, make_optional};
 use super::row::{Body, Role, RowBuilder};
-use super::{Content, DataError, Record};
+use super::{Content, DataError, Part, Record};
 use crate::columns::{Answers, ColumnError, Columns, Fixed, Primitive};
 
 /// A row's identity, and hashes of its parts. The hash of a part is 0 if all of its columns are null.
@@ -26,6 +27,12 @@ pub struct Row {
     raw: u64,
 }
 
+/// The hashes of some parts of a row's value, each 0 if the part is null, and the hash of all other parts.
+pub(crate) struct PartialDigest {
+    pub parts: Vec<u64>,
+    pub rest: u64,
+}
+
 #[derive(Debug, PartialEq)]
 pub enum Verdict {
     Same,
@@ -33,6 +40,10 @@ pub enum Verdict {
     Differs(&'static str),
     /// The row has values, but the record's schema is no longer available, for the given reason.
     Unverifiable(String),
+}
+
+impl Verdict {
+    pub(crate) const OTHER_VALUE: Verdict = Verdict::Differs("the value");
 }
 
 /// Whether a row was made from a record, possibly with another schema than the current one.
@@ -88,12 +99,7 @@ impl Verifier {
         record: &Record<'a>,
         mut body: Body<'a>,
     ) -> Result<Verdict, DataError> {
-        let lacks_columns = match &body {
-            Body::Typed { reader, root, .. } => self.rows.prepare(reader, root, Answers::default())?,
-            Body::Tombstone | Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => false,
-        };
-        if lacks_columns {
-            self.rows = RowBuilder::new(self.columns.clone());
+        if !self.prepare(&body)? {
             body = Body::Undecodable("the table has no columns for the record's schema".to_owned());
         }
         let (expected, error) = self.row_of(record, &body)?;
@@ -131,8 +137,63 @@ impl Verifier {
             {
                 Verdict::Unverifiable(reason)
             }
-            _ => Verdict::Differs("the value"),
+            _ => Verdict::OTHER_VALUE,
         })
+    }
+
+    /// Where the row of a body has the value of a field.
+    pub(crate) fn part(&mut self, body: &Body<'_>, field: &str) -> Result<Option<Part>, DataError> {
+        Ok(self.prepare(body)?.then(|| self.rows.part(body, field)).flatten())
+    }
+
+    /// The digest of the row that a record gives by itself. `None` if the table has no columns for it.
+    pub(crate) fn digest(
+        &mut self,
+        record: &Record<'_>,
+        body: &Body<'_>,
+        parts: &[Part],
+    ) -> Result<Option<PartialDigest>, DataError> {
+        if !self.prepare(body)? {
+            return Ok(None);
+        }
+        self.row_of(record, body)?;
+        let mut digest = None;
+        if let (Ok(comparison), Some(batch)) = (&self.comparison, &self.expected) {
+            for_each_row(&comparison.layout, batch, |spans| {
+                digest = Some(comparison.digest(batch, spans, parts))
+            });
+        }
+        Ok(digest)
+    }
+
+    /// The digests of those rows of a file for whose positions `parts` returns any.
+    pub(crate) fn read_digests<'p>(
+        &self,
+        file: Bytes,
+        parts: impl Fn(usize) -> Option<&'p [Part]>,
+    ) -> Result<Vec<(usize, PartialDigest)>, DataError> {
+        let comparison = self.comparison.as_ref().map_err(|error| ColumnError(error.clone()))?;
+        let (mut digests, mut position) = (Vec::new(), 0);
+        Decoder::new(file, &comparison.layout)?.for_each(&mut |batch| {
+            for_each_row(&comparison.layout, batch, |spans| {
+                digests
+                    .extend(parts(position).map(|parts| (position, comparison.digest(batch, spans, parts))));
+                position += 1;
+            });
+        })?;
+        Ok(digests)
+    }
+
+    /// Returns whether the table has the columns for a body.
+    fn prepare(&mut self, body: &Body<'_>) -> Result<bool, DataError> {
+        let lacks_columns = match body {
+            Body::Typed { reader, root, .. } => self.rows.prepare(reader, root, Answers::default())?,
+            Body::Tombstone | Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => false,
+        };
+        if lacks_columns {
+            self.rows = RowBuilder::new(self.columns.clone());
+        }
+        Ok(!lacks_columns)
     }
 
     /// Typed values that differ prove nothing, because the schema may have changed since the row was written.
@@ -196,6 +257,35 @@ impl Comparison {
             }
         }
         Ok(Comparison { layout, leaves })
+    }
+
+    fn digest(&self, batch: &Batch, spans: &[Span], parts: &[Part]) -> PartialDigest {
+        let mut digest = PartialDigest { parts: vec![0; parts.len()], rest: 0 };
+        let mut add = |column: i32, member: Option<&str>, hash: u64| match parts
+            .iter()
+            .position(|part| part.column == column && part.member.as_deref() == member)
+        {
+            Some(index) => digest.parts[index] ^= hash,
+            None => digest.rest ^= hash,
+        };
+        for &(index, _) in self.leaves.iter().filter(|(_, fixed)| fixed.is_none()) {
+            let (leaf, column, span) = (&self.layout.leaves[index], &batch.columns[index], &spans[index]);
+            let node = &self.layout.nodes[self.layout.nodes.partition_point(|node| node.leaves.end <= index)];
+            let is_json = matches!(node.kind, Kind::Primitive(Primitive::String | Primitive::Binary))
+                && parts.iter().any(|part| part.column == node.id && part.member.is_some());
+            let Some(value) = span.values.clone().next().filter(|_| is_json) else {
+                add(node.id, None, hash(leaf, column, span.clone()));
+                continue;
+            };
+            for (name, json) in
+                json_members(column.byte_value(value)).iter().filter(|it| has_value(it.1.get()))
+            {
+                let mut hasher = DefaultHasher::new();
+                (name, json.get()).hash(&mut hasher);
+                add(node.id, Some(name), hasher.finish());
+            }
+        }
+        digest
     }
 
     fn rows(&self, batch: &Batch) -> Vec<Row> {

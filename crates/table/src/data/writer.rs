@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::encode::OpenFile;
 use super::layout::Layout;
 use super::row::{Body, Observed, Role, RowBuilder};
-use super::{DataError, DataFile, Merger, PlainValues, Record};
+use super::{DataError, DataFile, Merger, Part, PlainValues, Record};
 use crate::columns::{Answers, Columns, Primitive};
 
 /// The size of a file's uncompressed buffers at which a row group ends.
@@ -113,6 +113,11 @@ impl Writer {
         }
         self.memory += day.memory();
         Ok(error)
+    }
+
+    /// Where the row that was pushed for a body has the value of a field.
+    pub(crate) fn part(&self, body: &Body<'_>, field: &str) -> Option<Part> {
+        self.rows.part(body, field)
     }
 
     /// The bytes of memory that the rows occupy.

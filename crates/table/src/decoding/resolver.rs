@@ -1,8 +1,9 @@
 //! Looks up the schemas of a record.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use ottla_admin::changes::{self, Effect, RowChange};
+use ottla_admin::changes::{self, Effect, EventError, RowChange};
 use ottla_admin::schemas::{Decoder, Part, RecentSchema, RegistryError, Typed, View};
 use ottla_schema::typed::Reader;
 use ottla_schema::{Schema, SchemaType};
@@ -45,10 +46,9 @@ pub(crate) struct Resolved<'a> {
     value: View<'a>,
     /// The value's bytes, or those of the row in a change event without a schema.
     bytes: Option<&'a [u8]>,
-    /// In an upsert table, the effect of a value without a schema.
-    pub plain_effect: Option<Effect>,
-    /// The time of its event.
-    pub plain_time_ns: Option<i64>,
+    /// In an upsert table, what a value without a schema does. It has a row only if that is not a part of the value's
+    /// bytes, as with a document of MongoDB. That row replaces `bytes` and the body of `value`.
+    pub plain_change: Option<Result<RowChange<Option<Vec<u8>>>, EventError>>,
     /// Whether the value's schema is the schema file.
     pub is_from_file: bool,
     pub is_inferred: bool,
@@ -140,8 +140,7 @@ impl<'a> Resolver<'a> {
             key,
             value,
             bytes: record.value,
-            plain_effect: None,
-            plain_time_ns: None,
+            plain_change: None,
             is_from_file,
             is_inferred: false,
         };
@@ -217,9 +216,16 @@ impl<'r> Resolved<'r> {
     }
 
     /// The bytes of a row whose schema is inferred.
-    pub fn inferred_json(&self) -> Option<&'r [u8]> {
-        let has_row = !matches!(self.plain_effect, Some(Effect::Delete | Effect::Truncate));
-        self.bytes.filter(|_| self.is_inferred && has_row)
+    pub fn inferred_json(&self) -> Option<&[u8]> {
+        let has_row = !matches!(
+            self.plain_change,
+            Some(Ok(RowChange { effect: Effect::Delete | Effect::Truncate, .. }))
+        );
+        self.document().or(self.bytes).filter(|_| self.is_inferred && has_row)
+    }
+
+    fn document(&self) -> Option<&[u8]> {
+        self.plain_change.as_ref()?.as_ref().ok()?.row.as_deref()
     }
 
     pub fn decode<T>(&self, take: impl FnOnce(&Record<'_>) -> T) -> T {
@@ -233,10 +239,21 @@ impl<'r> Resolved<'r> {
             View::Plain(_) if self.is_inferred => Content::Untyped,
             View::Null | View::Plain(_) | View::Unavailable(_) => Content::Plain,
             View::Undecodable(reason) => Content::Undecodable(reason),
-            View::Typed(typed) => Content::Typed { reader: &typed.reader, body: typed.body },
+            View::Typed(typed) => {
+                Content::Typed { reader: &typed.reader, body: self.document().unwrap_or(typed.body) }
+            }
         };
         let SourceRecord { partition, offset, timestamp_ms, key, ref headers, .. } = *self.record;
-        Record { partition, offset, timestamp_ms, key, key_json, headers, value: self.bytes, content }
+        Record {
+            partition,
+            offset,
+            timestamp_ms,
+            key,
+            key_json,
+            headers,
+            value: self.document().or(self.bytes),
+            content,
+        }
     }
 
     /// Replaces a change event in plain JSON with its row, unless the schema file describes whole events.
@@ -250,13 +267,21 @@ impl<'r> Resolved<'r> {
             _ => return,
         };
         let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-        match changes::of_plain(json) {
-            Ok(RowChange { effect, row, time_ns }) => {
-                *body = if row.len() < json.len() { row } else { body };
-                (self.bytes, self.plain_effect, self.plain_time_ns) = (Some(*body), Some(effect), time_ns);
-            }
-            Err(reason) => self.value = View::Undecodable(reason),
+        let change = changes::of_plain(json).map(|RowChange { effect, row, event }| {
+            let document = match row {
+                Cow::Borrowed(row) => {
+                    *body = if row.len() < json.len() { row } else { body };
+                    None
+                }
+                Cow::Owned(document) => Some(document),
+            };
+            self.bytes = Some(*body);
+            RowChange { effect, row: document, event }
+        });
+        if let Err(error) = &change {
+            self.value = View::Undecodable(error.to_string());
         }
+        self.plain_change = Some(change);
     }
 }
 

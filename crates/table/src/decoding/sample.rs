@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::future::BoxFuture;
+use ottla_admin::changes::is_placeholder;
 use ottla_client_sdk::{Client, Error, ErrorCode, Topic};
 use ottla_protocol::text::counted;
 use ottla_schema::infer;
@@ -11,7 +12,6 @@ use ottla_schema::infer;
 use super::{Decoding, Resolver};
 use crate::catalog::TableError;
 use crate::source::{Cursor, Flow, Log, Source, SourceRecord, SourceTopic, Visitor};
-use crate::upsert::is_placeholder;
 
 /// Further partitions are not sampled.
 const PARTITIONS_MAX: usize = 256;

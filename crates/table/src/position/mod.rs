@@ -15,7 +15,7 @@ mod stored;
 use std::collections::BTreeMap;
 
 pub use self::breaks::{Matches, Successor};
-pub use self::notes::{KeyFields, KeyKind, Notes, Truncation, UpsertNotes};
+pub use self::notes::{KeyFields, KeyKind, Notes, SourceSnapshot, SourceTables, Truncation, UpsertNotes};
 pub use self::stored::POSITION;
 use crate::source::Bounds;
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer, Serialize};
 
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(default, deny_unknown_fields)]
@@ -46,43 +47,107 @@ pub struct UpsertNotes {
     pub complete_ms: i64,
     /// Whether any record had a key.
     pub has_keys: bool,
-    /// Whether any key had no schema, and so was compared by its bytes.
-    pub has_plain_keys: bool,
     /// The first key that is not text decides.
     pub keys: Option<KeyKind>,
     pub keyless_records: u64,
-    /// The fields of the first key that had any, and those of the first key that had others.
+    /// The fields that the keys have.
     pub key_fields: Option<KeyFields>,
-    pub other_key_fields: Option<KeyFields>,
     /// The number of current rows that have a `kafka_error`.
     pub error_rows: u64,
-    /// Whether some of those may lack a value for which Debezium had sent its placeholder.
-    pub has_partial_rows: bool,
-    /// The number of values without a schema that were written with that placeholder in their text.
-    pub partial_texts: u64,
     /// Whether a record has replaced or deleted a row from another partition.
     pub has_moved_keys: bool,
-    /// Whether nothing showed which of two such records was the later one.
-    pub has_tied_keys: bool,
+    /// Until the table first catches up, the timestamp of its first record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loading_since_ms: Option<i64>,
     /// Whether compaction had removed records before the table first caught up.
     pub began_compacted: bool,
-    /// Whether a row of one of Debezium's snapshots has replaced a row.
-    pub has_second_snapshot: bool,
-    pub truncation: Option<Truncation>,
+    /// Ottla 0.1.4 pauses at this, because it refuses unknown notes.
+    pub source_tables: SourceTables,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<SourceSnapshot>,
+    /// The last truncation of each of the source tables that were truncated last.
+    #[serde(alias = "truncation", deserialize_with = "truncations", skip_serializing_if = "Vec::is_empty")]
+    pub truncations: Vec<Truncation>,
     /// Why a tombstone may be lost. It is stored, so that raising `delete.retention.ms` does not end the pause.
     pub missed_tombstone: Option<String>,
+    /// The incidents that the user has accepted, each with the timestamp of the last record to which that applies.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub accepted: BTreeMap<String, i64>,
+
+    /// Ottla 0.1.4 has continued after these incidents: keys with other fields, placeholders in the column `value`,
+    /// records of a key in an unknown order, and a second snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_key_fields: Option<KeyFields>,
+    pub partial_texts: u64,
+    pub has_tied_keys: bool,
+    pub has_second_snapshot: bool,
+    /// Whether it has compared any key by its bytes.
+    pub has_plain_keys: bool,
+    /// It has also stored this, which is no longer needed.
+    #[serde(skip_serializing, deserialize_with = "ignore")]
+    pub has_partial_rows: (),
+}
+
+/// The source tables that the events of the rows name.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SourceTables {
+    /// Ottla 0.1.4 has written some of the rows.
+    #[default]
+    Unknown,
+    Unnamed,
+    One(u32),
+    Several,
+}
+
+/// The snapshot of Debezium's that is being read.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+pub struct SourceSnapshot {
+    /// The number of rows that it has neither added nor replaced.
+    pub older_rows: u64,
+    pub has_updates: bool,
+    /// The highest timestamp of its records.
+    pub last_ms: i64,
+    /// Whether the event that Debezium has marked as its last has been read.
+    pub is_finished: bool,
 }
 
 /// By name, whether the field's value is text; `None` if it is null.
 pub type KeyFields = BTreeMap<String, Option<bool>>;
 
-/// The record of the source table's last truncation.
+/// The record that has truncated a source table.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Truncation {
     pub partition: i32,
     pub timestamp_ms: i64,
     /// When Debezium has processed it.
     pub time_ns: Option<i64>,
+    /// `None` stands for all source tables.
+    pub source_table: Option<u32>,
+}
+
+impl Truncation {
+    pub fn applies_to(&self, source_table: Option<u32>) -> bool {
+        self.source_table.zip(source_table).is_none_or(|(own, other)| own == other)
+    }
+}
+
+/// Ottla 0.1.4 has stored at most one.
+fn truncations<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Truncation>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Stored {
+        All(Vec<Truncation>),
+        Last(Option<Truncation>),
+    }
+    Ok(match Stored::deserialize(deserializer)? {
+        Stored::All(all) => all,
+        Stored::Last(last) => Vec::from_iter(last),
+    })
+}
+
+fn ignore<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
+    IgnoredAny::deserialize(deserializer).map(drop)
 }
 
 /// How an upsert table compares the keys that are not text.

@@ -85,6 +85,15 @@ mod tests {
     }
 
     #[test]
+    fn the_upsert_notes_of_0_1_4_are_read() {
+        let notes = r#""upsert":{"rows":2,"fingerprints":7,"complete_ms":1,"has_keys":true,"has_plain_keys":true,"keys":null,"keyless_records":0,"key_fields":null,"other_key_fields":null,"error_rows":0,"has_partial_rows":false,"partial_texts":1,"has_moved_keys":false,"has_tied_keys":false,"began_compacted":false,"has_second_snapshot":false,"truncation":{"partition":0,"timestamp_ms":5,"time_ns":null},"missed_tombstone":null},"bad_rows""#;
+        let position = Position::decode(&OF_0_1_3.replace(r#""bad_rows""#, notes)).unwrap();
+        let upsert = position.notes().upsert.as_ref().unwrap();
+        assert_eq!((upsert.partial_texts, upsert.truncations[0].timestamp_ms), (1, 5));
+        assert_eq!(Position::decode(&position.encode()).unwrap(), position);
+    }
+
+    #[test]
     fn consent_ids_have_the_input_that_they_had_in_0_1_3() {
         let expected = "Some(Position { cluster_id: \"c\", topic_id: \"t\", partitions: {0: PartitionPosition { \
             first_offset: 1, next_offset: 9, leader_epoch: Some(2), last_row: Some(8), checksum: Some(77) }, 1: \

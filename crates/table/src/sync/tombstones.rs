@@ -5,6 +5,7 @@
 //! offsets were still unwritten.
 
 use ottla_admin::units::duration_text;
+use ottla_client_sdk::Topic;
 
 use crate::catalog::TableError;
 use crate::commit::planted::Bug;
@@ -50,6 +51,13 @@ impl TombstoneWatch {
         self.complete_ms
     }
 
+    pub async fn retention_ms(&mut self, source: &Source, topic: &Topic) -> Result<i64, TableError> {
+        Ok(match self.retention_ms {
+            Some(known) => known,
+            None => *self.retention_ms.insert(source.tombstone_retention_ms(topic).await?),
+        })
+    }
+
     /// Returns why the gap may have had a tombstone that the table needs, if it may.
     ///
     /// `newest_ms` is the highest timestamp that the table has read from the gap's partition.
@@ -67,10 +75,7 @@ impl TombstoneWatch {
         if self.is_first_load && age_ms < FIRST_LOAD_MS {
             return Ok(None);
         }
-        let retention_ms = match self.retention_ms {
-            Some(known) => known,
-            None => *self.retention_ms.insert(source.tombstone_retention_ms(log.topic).await?),
-        };
+        let retention_ms = self.retention_ms(source, log.topic).await?;
         if age_ms < retention_ms || Bug::IgnoredTombstoneExpiry.is_planted() {
             return Ok(None);
         }

@@ -34,8 +34,8 @@ pub(super) struct Turn<'a> {
     pub shared: &'a Shared,
     pub topic: &'a SourceTopic,
     pub writer: &'a mut Writer,
-    resolver: Resolver<'a>,
-    remembered: Remembered,
+    pub resolver: Resolver<'a>,
+    pub remembered: Remembered,
     /// The partitions that were unread when the turn began, each with the offset at which to stop.
     ends: VecDeque<(i32, i64)>,
     keys: KeyWatch,
@@ -279,7 +279,7 @@ impl<'a> Turn<'a> {
     pub async fn finish(
         mut self,
         table: &Table,
-        upserter: Option<&mut Upserter>,
+        mut upserter: Option<&mut Upserter>,
         round: &mut Round,
     ) -> Result<(), TableError> {
         self.failure.take().map_or(Ok(()), Err)?;
@@ -289,14 +289,23 @@ impl<'a> Turn<'a> {
             return Ok(());
         }
         let mut files = Vec::new();
-        while let Some(file) = self.writer.take_file()? {
+        let mut next = self.writer.take_file()?;
+        if let Some(upserter) = upserter.as_deref_mut() {
+            let held = upserter.memory() + next.as_ref().map_or(0, |file| file.bytes.len());
+            next = self
+                .slot
+                .wait(held, Box::pin(upserter.complete_file(table, self.writer.columns(), next)))
+                .await?;
+        }
+        while let Some(file) = next {
             let write = Box::pin(with_retries(|| table.write(&file)));
             files.push(self.slot.wait(self.writer.memory() + file.bytes.len(), write).await?);
+            next = self.writer.take_file()?;
         }
         if let Some(upserter) = upserter {
             assert!(files.len() <= 1, "an upsert table is not partitioned");
-            let deletions =
-                upserter.end_file(files.first().map(|it| (it.file.path.as_str(), it.file.rows)))?;
+            let deletions = upserter
+                .end_file(files.first().map(|it| (it.file.path.as_str(), it.file.rows, it.file.bytes)))?;
             if let Some(file) = &deletions.file {
                 let write = Box::pin(with_retries(|| table.write_deletes(file)));
                 files.push(self.slot.wait(file.bytes.len(), write).await?);

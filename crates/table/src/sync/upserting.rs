@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
 
+use ottla_client_sdk::Position as LogPosition;
 use tokio::time::Instant;
 
 use super::round::FETCH_BYTES;
@@ -10,9 +11,12 @@ use super::tombstones::TombstoneWatch;
 use super::turn::{TURN_MAX, Turn};
 use crate::catalog::TableError;
 use crate::commit::State;
+use crate::decoding::Resolver;
 use crate::position::{Advance, ReadRecords};
-use crate::source::{Bounds, Interleaver, Queue, Source, SourceRecord, SourceTopic, checksum};
-use crate::upsert::{Change, IndexMemory, Upserter, check_tombstones};
+use crate::source::{
+    Bounds, Cursor, Flow, Interleaver, Queue, Source, SourceRecord, SourceTopic, Visitor, checksum,
+};
+use crate::upsert::{Change, IndexMemory, Origins, Upserter, check_rewritten_keys, check_tombstones};
 use crate::warnings::has_rewritten_keys;
 
 /// What the writer of an upsert table keeps between commits.
@@ -76,8 +80,30 @@ impl Turn<'_> {
         }
         remaining
             .retain(|&(index, end)| read.is_ok() && !upserting.is_waiting && next_offset(self, index) < end);
+        let is_at_end = read.is_ok() && !upserting.is_waiting && remaining.is_empty();
         *error = read.err().or(error.take());
         self.failure = self.failure.take().or(upserting.upserter.check_memory().err());
+        if self.failure.is_none() {
+            self.failure = self.check_rows(upserting, is_at_end).await.err();
+        }
+    }
+
+    async fn check_rows(&mut self, upserting: &mut Upserting, is_at_end: bool) -> Result<(), TableError> {
+        let Upserting { upserter, tombstones, .. } = upserting;
+        let notes = &mut upserter.notes;
+        if notes.loading_since_ms.is_some()
+            && notes.began_compacted
+            && (notes.has_moved_keys || self.remembered.findings.has_mixed_keys)
+        {
+            let retention =
+                Box::pin(tombstones.retention_ms(&self.shared.tables.source, &self.topic.metadata));
+            check_rewritten_keys(
+                notes,
+                self.slot.wait(self.held_bytes(), retention).await?,
+                &upserter.consent,
+            )?;
+        }
+        if is_at_end { upserter.check_end(self.shared.options.is_once) } else { Ok(()) }
     }
 
     async fn apply_all(
@@ -144,17 +170,68 @@ impl Turn<'_> {
     ) -> Result<(), TableError> {
         let resolved = self.resolve(record).await?;
         self.observe_key(record, &resolved);
-        let mut pushed = None;
-        Change::with(&resolved, upserter.notes.keys, |change| {
-            let append = || {
-                matches!(pushed.insert(self.writer.push_decoded(&change.record, &change.body)), Ok(Some(_)))
-            };
-            upserter.apply(&change, || records.is_tied(), append)
-        })?;
+        let (mut pushed, mut origins) = (None, None);
+        // The second attempt has the origins.
+        for _ in 0..2 {
+            let is_applied = Change::with(&resolved, upserter.notes.keys, |change| {
+                if origins.is_none() && upserter.needs_origins(&change) {
+                    return Ok(false);
+                }
+                let append = || {
+                    let result = pushed.insert(self.writer.push_decoded(&change.record, &change.body));
+                    let parts = change.unchanged.iter().map(|field| self.writer.part(&change.body, field));
+                    (matches!(result, Ok(Some(_))), parts.collect())
+                };
+                upserter.apply(&change, origins.as_ref(), || records.is_tied(), append).map(|()| true)
+            })?;
+            if is_applied {
+                break;
+            }
+            origins = Some(Box::pin(self.read_origins(upserter)).await?);
+        }
         pushed.map_or(Ok(()), |pushed| self.count_row(record, &resolved, pushed))
+    }
+
+    /// Reads again all records that the table has read, as far as the topic still has them.
+    async fn read_origins(&mut self, upserter: &Upserter) -> Result<Origins, TableError> {
+        let (source, held) = (&self.shared.tables.source, self.held_bytes());
+        let mut reader = OriginReader { resolver: &mut self.resolver, upserter, origins: Origins::default() };
+        for (index, at) in self.position.partitions() {
+            let log = self.topic.log(*index);
+            let read = async {
+                let start = source.offset(log, LogPosition::Beginning).await?;
+                let mut cursor = Cursor::new(start.min(at.next_offset)..at.next_offset);
+                while !cursor.is_at_end() {
+                    source
+                        .fetch(log, cursor.next, FETCH_BYTES)
+                        .await?
+                        .visit(log, &mut cursor, &mut reader)
+                        .await?;
+                }
+                Ok::<(), TableError>(())
+            };
+            self.slot.wait(held, read).await?;
+        }
+        Ok(reader.origins)
     }
 
     fn pass(&mut self, partition: i32, advance: Advance) {
         self.shared.progress.read.fetch_add(self.position.advance(partition, advance), Ordering::Relaxed);
+    }
+}
+
+struct OriginReader<'a, 'r> {
+    resolver: &'a mut Resolver<'r>,
+    upserter: &'a Upserter,
+    origins: Origins,
+}
+
+impl Visitor for OriginReader<'_, '_> {
+    async fn record(&mut self, record: &SourceRecord<'_>) -> Result<Flow, TableError> {
+        let resolved = self.resolver.resolve(record).await?;
+        Change::with(&resolved, self.upserter.notes.keys, |change| {
+            self.upserter.add_origin(&change, &mut self.origins)
+        });
+        Ok(Flow::Continue)
     }
 }

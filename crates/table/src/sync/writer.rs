@@ -21,7 +21,7 @@ use crate::continuity::{Survey, check_complete, is_same_topic};
 use crate::maintenance::Retyping;
 use crate::position::{Position, UpsertNotes};
 use crate::source::{Bounds, SourceTopic};
-use crate::upsert::{RowChanges, check_keys, check_tombstones};
+use crate::upsert::{Consent, RowChanges, check_keys, check_start, check_tombstones};
 use crate::warnings;
 
 /// An idle table is reloaded this often, to notice a rollback or another writer.
@@ -260,11 +260,17 @@ impl TableWriter {
         let (Some(upserting), Some(table)) = (&mut self.upserting, &self.table) else {
             unreachable!("the table has been loaded, and is an upsert table")
         };
-        let stored = round.append.position.notes().upsert.clone().unwrap_or_default();
+        let mut stored = round.append.position.notes().upsert.clone().unwrap_or_default();
         check_tombstones(&stored)?;
+        let (table_uuid, ids) = (table.state.uuid.clone(), self.shared.options.accepted.clone());
+        let consent = Consent { table_uuid, ids, now_ms: self.shared.tables.warehouse.host.now_ms() };
+        check_start(&table.state, &round.append.position, &mut stored, &consent)?;
+        round.append.position.set_upsert_notes(stored.clone());
+        upserting.upserter.consent = consent;
         upserting.tombstones.begin_round(stored.complete_ms, stored.rows > 0, surveyed_ms);
         upserting.is_waiting = false;
-        if !round.remaining.is_empty() {
+        // Loading the index finds rows with equal keys.
+        if !round.remaining.is_empty() || warnings::may_have_doubled_keys(&table.state) {
             upserting.readable_ms =
                 readable_ms(&self.shared.tables.source, topic, &table.state, bounds).await?;
             self.shared

@@ -1,6 +1,8 @@
 //! A record as a change of its key's row.
 
-use ottla_admin::changes::{self, Effect, RowChange};
+use std::fmt;
+
+use ottla_admin::changes::{self, Effect, Event, EventError, RowChange};
 use ottla_admin::schemas::View;
 use ottla_schema::typed::Value;
 
@@ -13,14 +15,31 @@ pub(crate) struct Change<'a> {
     pub record: Record<'a>,
     /// The row, without Debezium's envelope.
     pub body: Body<'a>,
-    /// When Debezium has processed the event.
-    pub time_ns: Option<i64>,
+    /// The text of a row that has come without a schema.
+    pub json_row: Option<&'a str>,
+    pub event: Option<Event>,
+    /// Why the record's event cannot be applied. The body is then undecodable.
+    pub error: Option<EventError>,
     /// The decoded key, if it has a schema.
     pub key: Option<&'a Value<'a>>,
     /// `None` if the key is text, which suits tables of either kind.
     pub key_kind: Option<KeyKind>,
-    /// Whether the row lacks a value for which Debezium has sent its placeholder.
-    pub is_partial: bool,
+    /// The fields for which Debezium has sent its placeholder. A typed body has null in them.
+    pub unchanged: Vec<String>,
+}
+
+/// A record, for messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    pub timestamp_ms: i64,
+    pub partition: i32,
+    pub offset: i64,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "the record at offset {} of partition {}", self.offset, self.partition)
+    }
 }
 
 impl Change<'_> {
@@ -41,63 +60,99 @@ impl Change<'_> {
             (Some(Key::Binary(_)), _) | (Some(_), View::Undecodable(_)) => Some(KeyKind::Bytes),
             _ => (record.key_json.is_some() && !is_envelope).then_some(KeyKind::Decoded),
         };
-        let RowChange { effect, row: mut body, time_ns } = match resolved.plain_effect {
+        let change = match &resolved.plain_change {
             // The resolver has taken the row out of its event. The row itself may have columns named like an event's.
-            Some(effect) => RowChange { effect, row: record.decode(), time_ns: resolved.plain_time_ns },
+            Some(Ok(RowChange { effect, event, .. })) => {
+                Ok(RowChange { effect: *effect, row: record.decode(), event: *event })
+            }
+            Some(Err(error)) => Err(error.clone()),
             None => unwrap(record.decode()),
         };
-        let is_partial = remove_placeholders(&mut body);
-        take(Change { effect, record, body, time_ns, key: decoded_key.as_ref(), key_kind, is_partial })
+        let error = change.as_ref().err().cloned();
+        let RowChange { effect, row: mut body, event } = change.unwrap_or_else(|error| {
+            RowChange::without_event(Effect::Write, Body::Undecodable(error.to_string()))
+        });
+        let json_row = record.value.filter(|_| matches!(resolved.plain_change, Some(Ok(_))));
+        let json_row = json_row.and_then(|row| str::from_utf8(row).ok());
+        let unchanged = remove_placeholders(&mut body, json_row);
+        take(Change {
+            effect,
+            record,
+            body,
+            json_row,
+            event,
+            error,
+            key: decoded_key.as_ref(),
+            key_kind,
+            unchanged,
+        })
     }
-}
 
-fn unwrap(body: Body<'_>) -> RowChange<Body<'_>> {
-    let without_event = |effect, row| RowChange { effect, row, time_ns: None };
-    match body {
-        Body::Tombstone => without_event(Effect::Delete, body),
-        Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => without_event(Effect::Write, body),
-        Body::Typed { reader, root, value, has_unknown_fields, flaw } => match changes::of_value(root, value)
-        {
-            Ok(RowChange { effect, row: value, time_ns }) => {
-                let root = changes::row_type(root).unwrap_or(root);
-                RowChange {
-                    effect,
-                    row: Body::Typed { reader, root, value, has_unknown_fields, flaw },
-                    time_ns,
-                }
-            }
-            Err(reason) => without_event(Effect::Write, Body::Undecodable(reason)),
-        },
+    pub fn place(&self) -> Place {
+        let Record { timestamp_ms, partition, offset, .. } = self.record;
+        Place { timestamp_ms, partition, offset }
     }
-}
 
-/// Without a schema, the placeholder of a binary value stays in Base64.
-pub(crate) fn is_placeholder(value: &Value<'_>) -> bool {
-    changes::is_unavailable(value) || value.as_str() == Some("X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==")
-}
+    pub fn time_ns(&self) -> Option<i64> {
+        self.event?.time_ns
+    }
 
-/// Returns whether the row has a placeholder. In a typed column, a query would take it for the value.
-fn remove_placeholders(body: &mut Body<'_>) -> bool {
-    match body {
-        Body::Typed { value: Value::Record(row), flaw, .. } => {
-            let mut names = Vec::new();
-            let declared = row.kind.fields.iter().map(|field| field.name.as_str()).zip(&mut row.values);
-            for (name, value) in
-                declared.chain(row.undeclared.iter_mut().map(|(name, value)| (&**name, value)))
-            {
-                if is_placeholder(value) {
-                    *value = Value::Null;
-                    names.push(name);
-                }
-            }
-            if !names.is_empty() {
-                *flaw = Some(format!("Debezium has not sent the unchanged value of {}", names.join(", ")));
-            }
-            !names.is_empty()
+    pub fn source_table(&self) -> Option<u32> {
+        self.event?.source_table
+    }
+
+    /// The field by which the value looks like a change event of another system than Debezium.
+    pub fn foreign_marker(&self) -> Option<String> {
+        if self.event.is_some() {
+            return None;
         }
-        Body::Plain(value) => {
-            str::from_utf8(value).is_ok_and(|text| text.contains(changes::UNAVAILABLE_VALUE))
+        match &self.body {
+            Body::Typed { value, .. } => changes::foreign_marker(value).map(str::to_owned),
+            _ => {
+                let json = self.json_row.filter(|json| changes::may_be_foreign(json))?;
+                changes::foreign_marker(&Value::parse_json(json.as_bytes()).ok()?).map(str::to_owned)
+            }
         }
-        Body::Typed { .. } | Body::Tombstone | Body::Untyped | Body::Undecodable(_) => false,
     }
+}
+
+fn unwrap(body: Body<'_>) -> Result<RowChange<Body<'_>>, EventError> {
+    Ok(match body {
+        Body::Tombstone => RowChange::without_event(Effect::Delete, body),
+        Body::Plain(_) | Body::Untyped | Body::Undecodable(_) => {
+            RowChange::without_event(Effect::Write, body)
+        }
+        Body::Typed { reader, root, value, has_unknown_fields } => {
+            let RowChange { effect, row: value, event } = changes::of_value(root, value)?;
+            let root = changes::row_type(root).unwrap_or(root);
+            RowChange { effect, row: Body::Typed { reader, root, value, has_unknown_fields }, event }
+        }
+    })
+}
+
+/// Returns the names of the fields that have a placeholder.
+fn remove_placeholders(body: &mut Body<'_>, json: Option<&str>) -> Vec<String> {
+    let names = |row: &Value<'_>| {
+        Vec::from_iter(
+            row.members()
+                .filter(|(_, value)| changes::is_placeholder(value))
+                .map(|(name, _)| name.to_owned()),
+        )
+    };
+    let Body::Typed { value: row, .. } = body else {
+        let json = json.filter(|json| changes::may_have_placeholder(json));
+        return json
+            .and_then(|json| Value::parse_json(json.as_bytes()).ok())
+            .as_ref()
+            .map(names)
+            .unwrap_or_default();
+    };
+    let names = names(row);
+    if let (Value::Record(row), false) = (row, names.is_empty()) {
+        row.values
+            .iter_mut()
+            .filter(|value| changes::is_placeholder(value))
+            .for_each(|value| *value = Value::Null);
+    }
+    names
 }

@@ -3,11 +3,12 @@
 //! Rows are numbered across all data files, and a file has a range of these numbers. An entry whose number is in
 //! no file's range is outdated, so a file can be forgotten without a search for its keys.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, BuildHasherDefault, Hash, Hasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ottla_admin::changes::plain_key_text;
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_protocol::text::counted;
 
@@ -36,7 +37,7 @@ pub(crate) struct KeyHasher([RandomState; 2]);
 #[derive(Default)]
 struct Unhashed(u64);
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Hash, PartialEq, Eq)]
 pub(super) struct Entry {
     number: u32,
     /// The low bits of the partition of the row's record, and [`HAS_ERROR`].
@@ -48,6 +49,7 @@ pub(super) struct Entry {
 pub(super) struct IndexedFile {
     /// Empty until the file has been written.
     pub path: String,
+    pub bytes: u64,
     /// Including deleted rows.
     pub rows: u32,
     /// The sum of [`deletion_hash`] over its deleted rows, which shows whether the table has the same ones.
@@ -77,7 +79,10 @@ pub(super) struct Index {
 }
 
 impl KeyHasher {
+    /// Equal JSON has one hash, however it is written.
     pub fn hash(&self, key: Key<'_>) -> KeyHash {
+        let text = if let Key::Text(text) = key { Some(plain_key_text(text)) } else { None };
+        let key = text.as_deref().map_or(key, Key::Text);
         let [one, other] = self.0.each_ref().map(|seed| seed.hash_one(key));
         KeyHash([one as u32, (one >> 32) as u32, other as u32])
     }
@@ -113,6 +118,15 @@ impl Hasher for Unhashed {
 impl Entry {
     pub fn is_from(self, partition: i32) -> bool {
         (self.origin ^ partition as u16) & !HAS_ERROR == 0
+    }
+
+    /// Another record of the same key and partition matches with a probability of 1 in 65,536.
+    pub fn may_be_of(self, partition: i32, offset: i64) -> bool {
+        self.is_from(partition) && self.fingerprint == row_fingerprint(partition, offset)
+    }
+
+    pub fn has_error(self) -> bool {
+        self.origin & HAS_ERROR != 0
     }
 }
 
@@ -152,6 +166,16 @@ impl Index {
 
     pub fn hash(&self, key: Key<'_>) -> KeyHash {
         self.hasher.hash(key)
+    }
+
+    pub fn get(&self, hash: KeyHash) -> Option<Entry> {
+        self.shards[hash.group(SHARDS)].get(&hash).copied()
+    }
+
+    /// Notes that a row of the last file has got a `kafka_error`.
+    pub fn add_error(&mut self, hash: KeyHash) {
+        self.shards[hash.group(SHARDS)].entry(hash).and_modify(|entry| entry.origin |= HAS_ERROR);
+        self.last_file().errors += 1;
     }
 
     pub fn files(&self) -> impl Iterator<Item = &IndexedFile> {
@@ -213,25 +237,38 @@ impl Index {
         delete(&mut self.files, previous)
     }
 
-    pub fn remove_all_except(&mut self, kept: &HashSet<KeyHash>) -> impl Iterator<Item = Entry> {
+    pub fn remove_all(&mut self, is_removed: &impl Fn(&KeyHash) -> bool) -> impl Iterator<Item = Entry> {
         let entries =
-            self.shards.iter_mut().flat_map(move |shard| shard.extract_if(move |key, _| !kept.contains(key)));
+            self.shards.iter_mut().flat_map(move |shard| shard.extract_if(move |key, _| is_removed(key)));
         entries.filter_map(|(_, entry)| delete(&mut self.files, entry))
+    }
+
+    /// The position of a row in its file.
+    pub fn position(&self, entry: Entry) -> u32 {
+        entry.number - self.files.range(..=entry.number).next_back().expect("each row is in a file").0
+    }
+
+    /// Sorts the rows, and groups them by data file.
+    pub fn by_file<'e>(&self, entries: &'e mut Vec<Entry>) -> Vec<(&IndexedFile, &'e [Entry])> {
+        entries.sort_unstable_by_key(|entry| entry.number);
+        entries.dedup_by_key(|entry| entry.number);
+        let (mut rest, mut groups) = (&entries[..], Vec::new());
+        for (first, file) in &self.files {
+            let within;
+            (within, rest) = rest.split_at(rest.partition_point(|entry| entry.number < first + file.rows));
+            groups.extend((!within.is_empty()).then_some((file, within)));
+        }
+        assert!(rest.is_empty(), "each row is in a file");
+        groups
     }
 
     /// By data file, the sorted positions of these rows.
     pub fn locate(&self, mut entries: Vec<Entry>) -> BTreeMap<&str, Vec<u32>> {
-        entries.sort_unstable_by_key(|entry| entry.number);
-        let (mut rest, mut located) = (&entries[..], BTreeMap::new());
-        for (first, file) in &self.files {
-            let within;
-            (within, rest) = rest.split_at(rest.partition_point(|entry| entry.number < first + file.rows));
-            if !within.is_empty() {
-                located.insert(file.path.as_str(), within.iter().map(|entry| entry.number - first).collect());
-            }
-        }
-        assert!(rest.is_empty(), "each deleted row is in a file");
-        located
+        let located = self.by_file(&mut entries).into_iter().map(|(file, rows)| {
+            let first = rows[0].number - self.position(rows[0]);
+            (file.path.as_str(), rows.iter().map(|entry| entry.number - first).collect())
+        });
+        located.collect()
     }
 
     pub fn is_over_limit(&self) -> bool {
@@ -278,7 +315,7 @@ fn file_of(files: &mut BTreeMap<u32, IndexedFile>, number: u32) -> Option<(&mut 
 fn delete(files: &mut BTreeMap<u32, IndexedFile>, entry: Entry) -> Option<Entry> {
     let (file, position) = file_of(files, entry.number)?;
     file.keys -= 1;
-    file.errors -= u64::from(entry.origin & HAS_ERROR != 0);
+    file.errors -= u64::from(entry.has_error());
     file.fingerprints -= u64::from(entry.fingerprint);
     file.deletions = file.deletions.wrapping_add(deletion_hash(position));
     Some(entry)

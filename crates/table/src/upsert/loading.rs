@@ -35,6 +35,7 @@ pub(super) async fn load(index: &mut Index, table: &Table) -> Result<(), TableEr
         // Only now does the file count as known.
         let added = index.last_file();
         (added.path, added.deletions) = (file.path.clone(), deletions[file.path.as_str()]);
+        added.bytes = file.bytes;
         index.charge_memory()?;
         tokio::task::yield_now().await;
     }
@@ -66,7 +67,10 @@ async fn add_file(index: &mut Index, table: &Table, file: &LiveFile) -> Result<(
                 "the row with kafka_partition {partition} and kafka_offset {offset} has the same key as \
                  another row"
             ),
-            &format!("if another engine has inserted one of them, delete it; otherwise {NEW_TABLE}"),
+            &format!(
+                "another engine has inserted one of them, or Ottla 0.1.4 has taken equal JSON keys for different \
+                 ones; delete the outdated row, or {NEW_TABLE}"
+            ),
         ))
     })
 }

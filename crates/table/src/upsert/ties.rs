@@ -14,6 +14,8 @@ use crate::position::Truncation;
 
 /// A producer may give all records the same timestamp.
 const KEYS_MAX: usize = 100_000;
+/// Each snapshot stores the truncations.
+const TRUNCATIONS_MAX: usize = 16;
 /// Clearing a hash table costs as much as its capacity.
 const IDLE_CAPACITY_MAX: usize = 256;
 
@@ -34,7 +36,7 @@ pub(crate) struct Ties {
     /// The highest timestamp of the changes of each partition.
     newest_ms: HashMap<i32, i64>,
     highest_ms: i64,
-    pub truncation: Option<Truncation>,
+    pub truncations: Vec<Truncation>,
 }
 
 #[derive(Clone, Copy)]
@@ -42,13 +44,14 @@ struct Latest {
     partition: i32,
     time_ns: Option<i64>,
     has_row: bool,
+    source_table: Option<u32>,
     /// A partition whose change was earlier. So is the tombstone that follows it, which has no time.
     earlier_partition: Option<i32>,
 }
 
 impl Ties {
     /// `newest_ms` has the highest timestamp that each partition has had so far.
-    pub fn new(newest_ms: HashMap<i32, i64>, truncation: Option<Truncation>) -> Ties {
+    pub fn new(newest_ms: HashMap<i32, i64>, truncations: Vec<Truncation>) -> Ties {
         let highest_ms = newest_ms.values().copied().max().unwrap_or(i64::MIN);
         Ties {
             timestamp_ms: i64::MIN,
@@ -56,16 +59,16 @@ impl Ties {
             is_complete: false,
             newest_ms,
             highest_ms,
-            truncation,
+            truncations,
         }
     }
 
-    /// Compares a change with the last truncation.
+    /// Compares a change with the last truncation of its source table.
     pub fn since_truncation(&self, change: &Change<'_>) -> Order {
         let record = &change.record;
-        match self.truncation {
+        match self.truncations.iter().rfind(|it| it.applies_to(change.source_table())) {
             Some(last) if last.partition != record.partition && record.timestamp_ms <= last.timestamp_ms => {
-                match compare(change.time_ns, last.time_ns) {
+                match compare(change.time_ns(), last.time_ns) {
                     // Deleting the row again does no harm: a new one would follow in the same partition.
                     Order::Unknown if change.effect == Effect::Delete => Order::Later,
                     order => order,
@@ -86,21 +89,27 @@ impl Ties {
     pub fn add(&mut self, key: KeyHash, change: &Change<'_>) -> Order {
         self.advance(change);
         let (partition, has_row) = (change.record.partition, change.effect != Effect::Delete);
-        let new = Latest { partition, time_ns: change.time_ns, has_row, earlier_partition: None };
+        let source_table = change.source_table();
+        let new =
+            Latest { partition, time_ns: change.time_ns(), has_row, source_table, earlier_partition: None };
         let Some(latest) = self.keys.get_mut(&key) else {
             self.is_complete &= self.keys.len() < KEYS_MAX;
             self.keys.extend((self.keys.len() < KEYS_MAX).then_some((key, new)));
             return Order::Later;
         };
-        let order = match change.time_ns {
+        let order = match change.time_ns() {
             _ if latest.partition == partition => Order::Later,
             None if latest.earlier_partition == Some(partition) => Order::Earlier,
-            time_ns => compare(time_ns, latest.time_ns),
+            time_ns => match compare(time_ns, latest.time_ns) {
+                // The order of two deletions does not matter.
+                Order::Unknown if !has_row && !latest.has_row => Order::Later,
+                order => order,
+            },
         };
         *latest = match order {
             Order::Earlier => Latest { earlier_partition: Some(partition), ..*latest },
             _ if latest.partition == partition => {
-                Latest { time_ns: new.time_ns.or(latest.time_ns), has_row, ..*latest }
+                Latest { time_ns: new.time_ns.or(latest.time_ns), has_row, source_table, ..*latest }
             }
             Order::Later | Order::Unknown => new,
         };
@@ -111,21 +120,26 @@ impl Ties {
     pub fn truncate(&mut self, change: &Change<'_>) -> Option<HashSet<KeyHash>> {
         self.advance(change);
         let (partition, timestamp_ms, time_ns) =
-            (change.record.partition, change.record.timestamp_ms, change.time_ns);
+            (change.record.partition, change.record.timestamp_ms, change.time_ns());
         let others_ms =
             self.newest_ms.iter().filter(|(index, _)| **index != partition).map(|(_, ms)| *ms).max();
         if others_ms > Some(timestamp_ms) || (others_ms == Some(timestamp_ms) && !self.is_complete) {
             return None;
         }
+        let truncation = Truncation { partition, timestamp_ms, time_ns, source_table: change.source_table() };
+        let is_rival =
+            |it: &Latest| it.partition != partition && it.has_row && truncation.applies_to(it.source_table);
         let mut later = HashSet::new();
-        for (key, latest) in self.keys.iter().filter(|(_, it)| it.partition != partition && it.has_row) {
+        for (key, latest) in self.keys.iter().filter(|(_, it)| is_rival(it)) {
             match compare(latest.time_ns, time_ns) {
                 Order::Later => _ = later.insert(*key),
                 Order::Earlier => {}
                 Order::Unknown => return None,
             }
         }
-        self.truncation = Some(Truncation { partition, timestamp_ms, time_ns });
+        self.truncations.retain(|it| it.source_table != truncation.source_table);
+        self.truncations.push(truncation);
+        self.truncations.drain(..self.truncations.len().saturating_sub(TRUNCATIONS_MAX));
         Some(later)
     }
 

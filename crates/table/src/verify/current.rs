@@ -1,18 +1,19 @@
 //! Compares an upsert table with the latest record of each key.
 //!
 //! The keys are divided into groups that fit into memory. For each group, the rows are loaded, and then all
-//! records are read in the writer's order.
+//! records are read in the writer's order. If rows have kept values of earlier records, that is done a second time.
 
 use std::collections::{BTreeMap, HashMap};
 
 use ottla_admin::changes::Effect;
 
 use super::comparison::{Counts, EXAMPLES_MAX, fetch_patiently};
+use super::kept::KeptValues;
 use crate::catalog::TableError;
 use crate::commit::{LiveFile, Table};
 use crate::data::{Row, Verdict, Verifier, read_keys};
 use crate::decoding::{Decoding, Resolved};
-use crate::position::{KeyKind, Position, UpsertNotes};
+use crate::position::{KeyKind, Position, SourceTables, UpsertNotes};
 use crate::source::{Bounds, Interleaver, Source, SourceTopic};
 use crate::upsert::{Change, KeyHash, KeyHasher, Order, Ties};
 use crate::warnings::has_rewritten_keys;
@@ -25,6 +26,8 @@ type Place = (i32, i64);
 struct KeyState {
     row: Option<Row>,
     finding: Finding,
+    /// That of the key's last record.
+    source_table: Option<u32>,
 }
 
 /// What the records so far say about a key.
@@ -55,6 +58,7 @@ struct Group {
     hasher: KeyHasher,
     keys: HashMap<KeyHash, KeyState>,
     verifier: Verifier,
+    kept: KeptValues,
     ties: Ties,
     notes: UpsertNotes,
     /// Whether compaction has removed any record.
@@ -77,16 +81,19 @@ impl CurrentRows<'_> {
             hasher,
             keys,
             verifier,
-            ties: Ties::new(HashMap::new(), None),
+            kept: KeptValues::default(),
+            ties: Ties::new(HashMap::new(), Vec::new()),
             notes: self.position.notes().upsert.clone().unwrap_or_default(),
             has_gaps: false,
             undecodable_keys: 0,
         };
         while group.number < group.count {
-            for file in &files {
-                self.add_rows(&mut group, file, counts).await?;
+            self.read_group(&mut group, &files, counts).await?;
+            if group.kept.begin_comparison() {
+                let undecodable_keys = group.undecodable_keys;
+                self.read_group(&mut group, &files, &mut Counts::default()).await?;
+                group.undecodable_keys = undecodable_keys;
             }
-            self.read_records(&mut group).await?;
             let mut differences = Vec::new();
             let is_uncertain = group.has_gaps && has_rewritten_keys(&self.table.state);
             for (_, state) in group.keys.drain() {
@@ -97,10 +104,24 @@ impl CurrentRows<'_> {
             }
             differences.sort_unstable();
             differences.into_iter().for_each(|(place, text)| counts.example(self.topic, place, text));
-            (group.number, group.ties) = (group.number + 1, Ties::new(HashMap::new(), None));
+            (group.number, group.kept) = (group.number + 1, KeptValues::default());
         }
         counts.undecodable += group.undecodable_keys;
         Ok(())
+    }
+
+    async fn read_group(
+        &self,
+        group: &mut Group,
+        files: &[LiveFile],
+        counts: &mut Counts,
+    ) -> Result<(), TableError> {
+        group.keys.clear();
+        group.ties = Ties::new(HashMap::new(), Vec::new());
+        for file in files {
+            self.add_rows(group, file, counts).await?;
+        }
+        self.read_records(group).await
     }
 
     async fn add_rows(
@@ -116,6 +137,9 @@ impl CurrentRows<'_> {
             hashes.push(row.key.map(|key| group.hasher.hash(key)));
         })
         .map_err(unreadable)?;
+        let live_key =
+            |position: usize| hashes[position].filter(|_| deleted.binary_search(&(position as u64)).is_err());
+        group.kept.add_rows(&group.verifier, contents.clone(), live_key).map_err(unreadable)?;
         let read = group.verifier.read(contents, &mut |position, row| {
             let (hash, place) = (hashes[position as usize], (row.partition, row.offset));
             if deleted.binary_search(&position.unsigned_abs()).is_ok()
@@ -136,7 +160,11 @@ impl CurrentRows<'_> {
                 counts.unexpected += 1;
                 return counts.example(self.topic, place, "the row belongs to no record that was read");
             }
-            if group.keys.insert(hash, KeyState { row: Some(row), finding: Finding::Unread }).is_some() {
+            if group
+                .keys
+                .insert(hash, KeyState { row: Some(row), finding: Finding::Unread, source_table: None })
+                .is_some()
+            {
                 counts.duplicate += 1;
                 counts.example(self.topic, place, "the key has another row");
             }
@@ -163,7 +191,7 @@ impl CurrentRows<'_> {
             if let Some((key, row)) =
                 Change::with(&resolver.resolve(&record).await?, keys, |it| group.apply(it))?
             {
-                let mut compare = |it: Change<'_>| group.verifier.compare_decoded(&row, &it.record, it.body);
+                let mut compare = |it: Change<'_>| group.kept.compare(&mut group.verifier, key, &row, it);
                 let is_same = |it: &Resolved<'_>| Ok(Change::with(it, keys, &mut compare)? == Verdict::Same);
                 if resolver.matches_earlier(&record, is_same).await? {
                     group.keys.entry(key).and_modify(|state| state.finding = Finding::Same);
@@ -184,8 +212,19 @@ impl Group {
         }
         if effect == Effect::Truncate {
             let later = self.ties.truncate(&change).unwrap_or_default();
-            self.keys
-                .retain(|key, state| later.contains(key) || state.supersede(place, Finding::Deleted(place)));
+            let table = change.source_table();
+            // A row whose record is gone is known to belong to the source table only if there is no other.
+            let is_only_table = match self.notes.source_tables {
+                SourceTables::Unnamed => true,
+                SourceTables::One(known) => table.is_none_or(|table| table == known),
+                SourceTables::Unknown => table.is_none(),
+                SourceTables::Several => false,
+            };
+            self.keys.retain(|key, state| {
+                let is_truncated =
+                    state.source_table.zip(table).map_or(is_only_table, |(own, table)| own == table);
+                !is_truncated || later.contains(key) || state.supersede(place, Finding::Deleted(place))
+            });
             return Ok(None);
         }
         if (self.notes.keys, change.key_kind) == (Some(KeyKind::Decoded), Some(KeyKind::Bytes)) {
@@ -197,12 +236,15 @@ impl Group {
         if self.ties.add(hash, &change) == Order::Earlier {
             return Ok(None);
         }
-        let state = self.keys.entry(hash).or_insert(KeyState { row: None, finding: Finding::Written(place) });
+        let (finding, source_table) = (Finding::Written(place), change.source_table());
+        let state = self.keys.entry(hash).or_insert(KeyState { row: None, finding, source_table });
+        state.source_table = source_table;
         // Retention may have removed the truncation's record from its partition.
-        let is_truncated = self
-            .notes
-            .truncation
-            .is_some_and(|it| it.partition != record.partition && record.timestamp_ms < it.timestamp_ms);
+        let is_truncated = self.notes.truncations.iter().any(|it| {
+            it.applies_to(source_table)
+                && it.partition != record.partition
+                && record.timestamp_ms < it.timestamp_ms
+        });
         match state.row {
             _ if effect == Effect::Delete || is_truncated => {
                 if !state.supersede(place, Finding::Deleted(place)) {
@@ -210,14 +252,17 @@ impl Group {
                 }
             }
             Some(row) if (row.partition, row.offset) == place => {
-                state.finding = match self.verifier.compare_decoded(&row, &record, change.body)? {
+                state.finding = match self.kept.compare(&mut self.verifier, hash, &row, change)? {
                     Verdict::Same => Finding::Same,
                     Verdict::Unverifiable(_) => Finding::Unverifiable,
                     Verdict::Differs(_) => Finding::Altered,
                 };
                 return Ok((!matches!(state.finding, Finding::Same)).then_some((hash, row)));
             }
-            _ => _ = state.supersede(place, Finding::Written(place)),
+            _ => {
+                state.supersede(place, Finding::Written(place));
+                self.kept.add_record(&mut self.verifier, hash, &change)?;
+            }
         }
         Ok(None)
     }

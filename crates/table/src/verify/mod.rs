@@ -3,6 +3,7 @@
 
 pub(crate) mod comparison;
 mod current;
+mod kept;
 pub(crate) mod window;
 
 use futures_util::future::BoxFuture;
@@ -18,7 +19,7 @@ use crate::continuity::{BreakKind, Survey, check_complete};
 use crate::decoding::Decoding;
 use crate::source::SourceTopic;
 use crate::tables::Tables;
-use crate::upsert::{check_keys, check_tombstones};
+use crate::upsert::check_state;
 use crate::warnings;
 
 /// The field names are those of the command's JSON output.
@@ -123,8 +124,7 @@ async fn compare(
         result.notes.extend((count > 0).then(|| format!("not compared: {} {reason}", counted(count, noun))));
     }
     result.notes.extend(warnings::of(&table.state).into_iter().map(|warning| warning.text));
-    let checked =
-        survey.position.notes().upsert.as_ref().map_or(Ok(()), |it| check_tombstones(it).and(check_keys(it)));
+    let checked = check_state(&table.state, &survey.position);
     let continues = survey.error.or(survey.broken.map(|broken| broken.pause())).map_or(Ok(()), Err);
     compared.and(checked).and(continues).map_err(|error| table.state.advise(error))?;
     if !result.is_success() {

@@ -32,6 +32,8 @@ impl Contents {
         } else if let Some((_, rest)) = remedy.split_once("with --accept ") {
             require(if problem.contains("were deleted before they") {
                 self.topic.has_retention
+            } else if problem.contains("the topic is compacted") {
+                self.topic.has_compaction
             } else {
                 has_breaks
             });

@@ -55,6 +55,7 @@ fn inference_unwraps_change_events_and_ignores_placeholders() {
         |events: &[String]| said_with(&broker, &["produce", "t", "-k", "\t"], events.concat().as_bytes());
     produce(&[
         event(1, "c", json!({"n": 1, "tags": [1]})),
+        event(2, "c", json!({"n": 1, "tags": [2]})),
         event(2, "u", json!({"n": 2, "tags": "__debezium_unavailable_value"})),
         event(3, "d", Value::Null),
     ]);
@@ -65,7 +66,7 @@ fn inference_unwraps_change_events_and_ignores_placeholders() {
         schema["properties"],
         json!({"n": integer, "tags": {"type": ["array", "null"], "items": integer}})
     );
-    assert!(notes(&lake, "t --upsert --infer-schema").contains("placeholder"));
+    assert_eq!(notes(&lake, "t --upsert --infer-schema"), "");
     produce(&[event(4, "c", json!({"n": 0.5}))]);
     assert!(notes(&lake, "t").contains("double"));
     lake.assert_exact("t", 3, 0);

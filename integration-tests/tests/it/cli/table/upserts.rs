@@ -2,6 +2,8 @@
 
 use super::*;
 
+const PLACEHOLDER: &str = "__debezium_unavailable_value";
+
 /// The JSON that Kafka Connect writes for a key with an `id` of this type.
 fn key(kind: &str, id: i64) -> String {
     json!({"schema": {"type": "struct", "fields": [{"type": kind, "field": "id"}]}, "payload": {"id": id}})
@@ -37,6 +39,13 @@ fn processed(mut record: Value, time_ns: i64) -> Value {
     record
 }
 
+/// One of Debezium's events without a schema, from a source table of this name.
+fn plain(op: &str, table: &str, id: i64, after: Value) -> Value {
+    let source = json!({"connector": "postgresql", "db": "shop", "table": table});
+    let value = json!({"before": null, "after": after, "source": source, "op": op});
+    json!({"key": (op != "t").then(|| json!({"id": id}).to_string()), "value": value.to_string()})
+}
+
 impl Lake {
     fn send(&self, records: impl IntoIterator<Item = Value>) {
         let lines: String = records.into_iter().map(|record| format!("{record}\n")).collect();
@@ -54,6 +63,16 @@ impl Lake {
     fn assert_paused(&self, options: &str, part: &str) {
         let error = self.table(&format!("sync t --once {options}"), 1)["error"].to_string();
         assert!(error.contains(part), "{error}");
+    }
+
+    /// Checks that the table pauses, and continues with the id from the message.
+    #[track_caller]
+    fn accept(&self, options: &str, part: &str) -> Value {
+        let line = format!("sync t --once --upsert {options}");
+        let error = self.table(&line, 1)["error"].to_string();
+        assert!(error.contains(part), "{error}");
+        let id = &error.split_once("--accept ").expect("an id").1[..8];
+        fields(&self.table(&format!("{line} --accept {id}"), 0), "inserted updated deleted")
     }
 
     fn warnings(&self) -> String {
@@ -110,10 +129,14 @@ fn a_key_that_has_moved_to_another_partition_keeps_its_latest_record() {
         history.into_iter().zip(1..).map(|((op, id, partition), ms)| at(change(op, id), partition, ms));
     assert_eq!(lake.upsert(records), json!([4, 0, 3]));
     lake.assert_exact("t", 1, 0);
-    assert!(lake.warnings().contains("several partitions") && !lake.warnings().contains("out of order"));
+    // Only another key has a later record in the partition that key 4 has left.
+    lake.upsert([at(change("c", 4), 1, 10), at(change("c", 5), 1, 20)]);
+    lake.upsert([at(change("u", 4), 2, 15)]);
+    assert_eq!(lake.warnings(), "[]");
 
-    lake.upsert([at(change("u", 3), 0, 5)]);
-    assert!(lake.warnings().contains("out of order"));
+    lake.send([at(change("u", 3), 0, 5)]);
+    lake.accept("", "also has a record in another partition");
+    assert!(lake.warnings().contains("unknown order"));
     assert_eq!(lake.table("verify t", 1)["altered"], 1);
 }
 
@@ -179,8 +202,10 @@ fn the_times_of_events_order_those_of_one_millisecond() {
     lake.assert_exact("t", 2, 0);
     assert_eq!(lake.warnings(), "[]");
 
-    lake.upsert([0, 1].map(|partition| at(processed(change("u", 5), 300), partition, 3)));
-    assert!(lake.warnings().contains("with the same timestamp"));
+    let update = |partition, ms| at(processed(change("u", 5), 300), partition, ms);
+    lake.send([update(0, 3), update(1, 3)]);
+    lake.assert_paused("", "the same or a later timestamp");
+    assert_eq!(lake.upsert([update(1, 4)]), json!([0, 3, 0]));
 }
 
 #[test]
@@ -197,7 +222,7 @@ fn a_row_that_looks_like_an_event_is_unwrapped_only_once() {
 }
 
 #[test]
-fn a_new_table_warns_if_compaction_has_kept_old_forms_of_keys() {
+fn a_new_table_pauses_if_compaction_has_kept_old_forms_of_keys() {
     let broker = options().set("log.cleaner.backoff.ms", 20).start();
     let lake = lake_with_topic(
         &broker,
@@ -210,21 +235,35 @@ fn a_new_table_warns_if_compaction_has_kept_old_forms_of_keys() {
     });
     lake.table("sync t --once", 0);
     assert_eq!(lake.warnings(), "[]");
-    lake.table("sync t --once --upsert --table new", 0);
-    assert!(lake.table("status t --table new", 0)["warnings"].to_string().contains("from a compacted topic"));
+    // No tombstone can have expired yet.
+    lake.table("sync t --once --upsert --table early", 0);
+    lake.ottla("topic alter t -c delete.retention.ms=1 --yes");
+    assert_eq!(lake.accept("--table late", "the topic is compacted")[0], 2);
 }
 
 #[test]
-fn keys_with_other_fields_are_reported() {
+fn another_primary_key_pauses_the_table() {
     let broker = options().start();
     let lake = lake_with_topic(&broker, "");
-    let record = |key: Value| json!({"key": key.to_string(), "value": "text"});
+    let record = |key: Value| event("c", Some(key.to_string()), "text");
     lake.upsert([json!({"id": 1}), json!({"id": null}), json!({"id": 2, "region": null})].map(record));
+    lake.upsert([json!({"key": r#"{"other":1}"#, "value": "no event"})]);
+    lake.send([record(json!({"id": 1, "region": "north"}))]);
+    assert_eq!(lake.accept("", "from id to id, region (text)"), json!([1, 0, 0]));
+    assert_eq!(lake.upsert([record(json!({"id": 2, "region": "south"}))]), json!([1, 0, 0]));
+}
+
+#[test]
+fn json_keys_are_compared_by_value() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let record = |key: &str, value: Option<&str>| json!({"key": key, "value": value});
+    let keys = [r#"{"b":2, "a":1}"#, r#"{"id":"é"}"#, "1.1", "1.10"];
+    assert_eq!(lake.upsert(keys.map(|key| record(key, Some("old")))), json!([4, 0, 0]));
+    let records = [record(r#"{"a":1.0,"b":2}"#, Some("new")), record(r#"{ "id": "\u00e9" }"#, None)];
+    assert_eq!(lake.upsert(records), json!([0, 1, 1]));
+    lake.assert_exact("t", 3, 0);
     assert_eq!(lake.warnings(), "[]");
-    lake.upsert([record(json!({"id": 1, "region": "north"}))]);
-    assert!(lake.warnings().contains("from id to id, region (text)"));
-    lake.upsert([json!({"key": r#"{"id": 1}"#, "value": "text"})]);
-    assert!(lake.warnings().contains("equal keys may differ"));
 }
 
 #[test]
@@ -236,21 +275,173 @@ fn records_that_cannot_give_the_row_of_the_source_are_reported() {
     lake.table("status t", 1);
     lake.table("verify t", 1);
     lake.upsert((1..=3).map(|id| change("r", id)));
-    let damaged = json!({"key": key("int32", 2), "value": "damaged"});
-    let placeholder = event("u", Some(key("int32", 1)), "__debezium_unavailable_value");
-    assert_eq!(lake.upsert([placeholder, damaged, change("r", 3)]), json!([0, 3, 0]));
+    assert_eq!(lake.upsert([json!({"key": key("int32", 2), "value": "damaged"})]), json!([0, 1, 0]));
     let warnings = lake.warnings();
-    for part in
-        ["1 record without a key", "REPLICA IDENTITY FULL", "another snapshot", "2 rows with a kafka_error"]
-    {
-        assert!(warnings.contains(part), "{warnings}");
-    }
-    assert_eq!(fields(&lake.table("verify t", 0), "matched incomplete"), json!([3, 2]));
-
-    lake.upsert([change("u", 1)]);
-    assert_eq!(lake.table("status t", 0)["bad_rows"], 1);
+    assert!(
+        warnings.contains("1 record without a key") && warnings.contains("1 row with a kafka_error"),
+        "{warnings}"
+    );
+    assert_eq!(fields(&lake.table("verify t", 0), "matched incomplete"), json!([3, 1]));
     lake.upsert([change("d", 2)]);
-    assert!(!lake.warnings().contains("kafka_error") && !lake.warnings().contains("REPLICA"));
+    assert!(!lake.warnings().contains("kafka_error"));
+}
+
+#[test]
+fn an_unchanged_value_is_kept() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let row = |op, id, text: &str, list: Value| {
+        plain(op, "posts", id, json!({"id": id, "text": text, "list": list}))
+    };
+    let unchanged = |id| row("u", id, PLACEHOLDER, json!(PLACEHOLDER.as_bytes()));
+    let with_map = |map: Value| plain("u", "posts", 1, json!({"id": 1, "text": PLACEHOLDER, "map": map}));
+    let tables = ["--table plain", "--table typed"];
+    lake.table("sync t --once --upsert --table typed --infer-schema", 0);
+    for records in [
+        vec![row("c", 1, "one", json!([1, 2])), row("c", 2, "two", json!([])), unchanged(1), unchanged(1)],
+        vec![unchanged(2), row("u", 1, "new", json!(PLACEHOLDER.as_bytes())), unchanged(1)],
+        vec![with_map(json!({"a": "b"})), with_map(json!({PLACEHOLDER: PLACEHOLDER}))],
+    ] {
+        lake.send(records);
+        for table in tables {
+            assert_eq!(lake.table(&format!("sync t --once --upsert {table}"), 0)["bad_rows"], 0);
+            assert_eq!(
+                fields(&lake.table(&format!("verify t {table}"), 0), "matched incomplete"),
+                json!([2, 0])
+            );
+        }
+    }
+    lake.ottla("topic purge t --before 4 --yes");
+    tables.iter().for_each(|table| lake.assert_exact(&format!("t {table}"), 2, 0));
+}
+
+#[test]
+fn verify_compares_a_kept_value_with_its_record() {
+    let broker = options().start();
+    let lakes = ["right", "wrong"].map(|text| {
+        let lake = lake_with_topic(&broker, "");
+        lake.send([text, PLACEHOLDER].map(|note| at(event("u", Some(key("int32", 1)), note), 0, 1)));
+        lake.table("sync t --once --upsert --no-maintenance", 0);
+        lake.assert_exact("t", 1, 0);
+        if text == "right" {
+            lake.ottla("topic delete t --yes");
+        }
+        lake
+    });
+    let [other, own] = lakes.each_ref().map(|lake| {
+        let mut files = data_files(lake.directory.path()).into_iter();
+        files.find(|path| !path.to_string_lossy().contains("deletes")).expect("a data file")
+    });
+    std::fs::copy(other, own).expect("a data file");
+    assert_eq!(lakes[1].table("verify t", 1)["altered"], 1);
+}
+
+#[test]
+fn a_placeholder_without_an_earlier_value_pauses_the_table() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let unchanged = |id| event("u", Some(key("int32", id)), PLACEHOLDER);
+    assert_eq!(lake.upsert([unchanged(1), change("u", 1)]), json!([1, 1, 0]));
+    lake.send([unchanged(2), unchanged(3)]);
+    assert_eq!(lake.accept("", "REPLICA IDENTITY FULL"), json!([2, 0, 0]));
+    assert_eq!(fields(&lake.table("verify t", 0), "matched incomplete"), json!([3, 2]));
+    assert!(lake.warnings().contains("2 rows with a kafka_error"));
+    lake.send([unchanged(2)]);
+    lake.assert_paused("", "no earlier value");
+    lake.upsert([change("u", 2), change("d", 3)]);
+    assert_eq!(lake.warnings(), "[]");
+}
+
+#[test]
+fn a_truncation_deletes_only_the_rows_of_its_source_table() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let insert = |table, id| plain("c", table, id, json!({"id": id}));
+    let truncate = |table| plain("t", table, 0, Value::Null);
+    assert_eq!(lake.upsert([insert("a", 1), insert("a", 2), truncate("empty")]), json!([2, 0, 0]));
+    lake.assert_exact("t", 2, 0);
+    let records = [insert("b", 2), insert("b", 3), insert("a", 4), truncate("a"), insert("a", 5)];
+    assert_eq!(lake.upsert(records), json!([3, 1, 2]));
+    lake.assert_exact("t", 3, 0);
+
+    lake.ottla("topic purge t --before 4 --yes");
+    lake.send([truncate("b")]);
+    assert_eq!(lake.accept("", "whether that includes 1 row"), json!([0, 0, 1]));
+    lake.assert_exact("t", 1, 1);
+}
+
+#[test]
+fn events_in_a_payload_and_documents_are_read() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let wrapped = |mut record: Value| {
+        record["value"] = format!(r#"{{"payload":{}}}"#, record["value"].as_str().expect("text")).into();
+        record
+    };
+    let document = |id| plain("c", "c", id, json!({"city": "Oslo"}).to_string().into());
+    lake.send([document(1), wrapped(document(2)), wrapped(plain("d", "c", 1, Value::Null))]);
+    assert!(said_with(&broker, &words("schema infer t --upsert"), b"").contains("city"));
+    assert_eq!(lake.upsert([]), json!([2, 0, 1]));
+    lake.assert_exact("t", 1, 0);
+    let partial = json!({"after": null, "updateDescription": {}, "source": {}, "op": "u"});
+    lake.send([json!({"key": r#"{"id":2}"#, "value": partial.to_string()})]);
+    lake.accept("", "capture.mode");
+}
+
+#[test]
+fn change_events_that_are_not_read_pause_the_table() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let record = |value: Value| json!({"key": "k", "value": value.to_string()});
+    lake.upsert([record(json!({"type": "delete", "op": "d", "data": {}}))]);
+    let maxwell = || record(json!({"database": "shop", "table": "t", "type": "delete", "data": {"id": 1}}));
+    lake.send([maxwell()]);
+    lake.assert_paused("--upsert --table typed --infer-schema", "looks like a change event");
+    assert_eq!(lake.accept("", "looks like a change event"), json!([0, 1, 0]));
+    lake.upsert([maxwell()]);
+    lake.send([plain("x", "t", 1, json!({}))]);
+    assert_eq!(lake.accept("", "unknown operation"), json!([1, 0, 0]));
+}
+
+#[test]
+fn decimals_in_base64_pause_the_table() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.upsert([plain("c", "t", 1, json!({"city": "Oslo"}))]);
+    let priced = |id| plain("c", "t", id, json!({"city": "Lund", "net": "BNI="}));
+    lake.send([priced(2)]);
+    lake.assert_paused("--upsert --table typed --infer-schema", "decimal.handling.mode");
+    assert_eq!(lake.accept("", "the values of net look like decimals"), json!([1, 0, 0]));
+    lake.upsert([priced(3)]);
+    assert_eq!(lake.warnings(), "[]");
+}
+
+#[test]
+fn a_new_table_pauses_if_the_first_records_are_gone() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.send((1..=3).map(|id| change("c", id)));
+    lake.ottla("topic purge t --before 2 --yes");
+    lake.assert_paused("--upsert", "first records were deleted");
+    assert_eq!(lake.table("status t", 1)["state"], "paused");
+    assert_eq!(lake.accept("", "first records were deleted"), json!([1, 0, 0]));
+    lake.upsert([change("c", 4)]);
+    assert!(lake.warnings().contains("first records"));
+}
+
+#[test]
+fn another_snapshot_pauses_the_table_only_if_it_lacks_rows() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    let snapshot = |ms, ids: &[i64]| Vec::from_iter(ids.iter().map(|id| at(change("r", *id), 0, ms)));
+    lake.upsert(snapshot(1, &[1, 2]));
+    lake.upsert(snapshot(2, &[1, 2, 3]));
+    lake.upsert([at(change("c", 4), 0, 3)]);
+    lake.upsert(snapshot(4, &[0, 1, 2, 3, 4]));
+    assert_eq!(lake.warnings(), "[]");
+    lake.send(snapshot(5, &[0, 1, 3]));
+    lake.accept("", "lacks 2 rows");
+    lake.upsert([at(change("c", 5), 0, 6)]);
 }
 
 #[test]

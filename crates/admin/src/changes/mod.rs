@@ -3,15 +3,17 @@
 //! A value is one of Debezium's change events, or else the row itself. Debezium's `ExtractNewRecordState`
 //! writes rows, and marks a deleted one with the field `__deleted` or with a null payload.
 
+mod foreign;
+mod placeholder;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
+pub use self::foreign::{foreign_marker, may_be_foreign};
+pub use self::placeholder::{is_placeholder, may_have_placeholder};
 use crate::schemas::typed::{Decimal, Type, Value};
-
-/// What Debezium writes instead of a large value that an update has not changed, unless it is configured otherwise.
-pub const UNAVAILABLE_VALUE: &str = "__debezium_unavailable_value";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -30,13 +32,37 @@ pub enum Effect {
 pub struct RowChange<R> {
     pub effect: Effect,
     pub row: R,
-    /// When Debezium has processed the event, if it says so more exactly than in milliseconds.
+    /// `None` unless Debezium has evidently written the value.
+    pub event: Option<Event>,
+}
+
+/// What Debezium says about a change, besides its row.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Event {
+    /// When Debezium has processed it, if it says so more exactly than in milliseconds.
     pub time_ns: Option<i64>,
+    /// A checksum of the names of the source table, its database and its server. Tables store it.
+    pub source_table: Option<u32>,
+    /// Whether it has the last row of its source table in a snapshot.
+    pub ends_snapshot: bool,
+    /// Whether the row is a document of MongoDB.
+    pub is_document: bool,
+}
+
+/// Why one of Debezium's events cannot be applied.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum EventError {
+    #[error("the change event has no {0}")]
+    Incomplete(&'static str),
+    #[error("the change event has only the changed fields of its document")]
+    PartialDocument,
+    #[error("the change event has the unknown operation \"{}\"", .0.escape_default())]
+    UnknownOperation(String),
 }
 
 impl<R> RowChange<R> {
-    fn without_event(effect: Effect, row: R) -> RowChange<R> {
-        RowChange { effect, row, time_ns: None }
+    pub fn without_event(effect: Effect, row: R) -> RowChange<R> {
+        RowChange { effect, row, event: None }
     }
 }
 
@@ -64,7 +90,7 @@ fn may_be_row(kind: &Type) -> bool {
 ///
 /// # Errors
 /// The value is a change event that has an unknown operation or lacks its row.
-pub fn of_value<'a>(root: &Type, value: Value<'a>) -> Result<RowChange<Value<'a>>, String> {
+pub fn of_value<'a>(root: &Type, value: Value<'a>) -> Result<RowChange<Value<'a>>, EventError> {
     if value.is_null() || value.get("__deleted").is_some_and(|flag| flag.to_text() == "true") {
         return Ok(RowChange::without_event(Effect::Delete, Value::Null));
     }
@@ -72,10 +98,10 @@ pub fn of_value<'a>(root: &Type, value: Value<'a>) -> Result<RowChange<Value<'a>
         return Ok(RowChange::without_event(Effect::Write, value));
     }
     let effect = of_event(&value, value.get("after").is_some_and(|row| !row.is_null()))?;
-    let time_ns = time_ns(&value);
-    let Value::Record(mut event) = value else { unreachable!("only a record has declared members") };
-    let index = event.kind.fields.iter().position(|field| field.name == "after");
-    Ok(RowChange { effect, row: index.map_or(Value::Null, |index| event.values.swap_remove(index)), time_ns })
+    let event = Some(Event::of(&value));
+    let Value::Record(mut record) = value else { unreachable!("only a record has declared members") };
+    let index = record.kind.fields.iter().position(|field| field.name == "after");
+    Ok(RowChange { effect, row: index.map_or(Value::Null, |index| record.values.swap_remove(index)), event })
 }
 
 /// The same as [`of_value`] for a value without a schema, as Connect's `JsonConverter` writes it with
@@ -83,72 +109,96 @@ pub fn of_value<'a>(root: &Type, value: Value<'a>) -> Result<RowChange<Value<'a>
 ///
 /// # Errors
 /// As for [`of_value`].
-pub fn of_plain(value: &[u8]) -> Result<RowChange<&[u8]>, String> {
+pub fn of_plain(value: &[u8]) -> Result<RowChange<Cow<'_, [u8]>>, EventError> {
     let text = str::from_utf8(value).unwrap_or_default().trim_start_matches('\u{feff}');
     // Most values are not parsed at all.
     let may_be_event = ["\"op\"", "\"__deleted\"", "\"payload\""].iter().any(|name| text.contains(name));
-    let members = may_be_event.then(|| serde_json::from_str::<BTreeMap<Cow<'_, str>, &RawValue>>(text).ok());
-    let Some(members) = members.flatten() else { return Ok(RowChange::without_event(Effect::Write, value)) };
-    let member = |name: &str| members.get(name).map(|raw| raw.get());
-    if matches!(member("__deleted"), Some("true" | "\"true\""))
-        || members.len() == 2
-            && member("schema").is_some_and(|it| it == "null" || it.starts_with('{'))
-            && member("payload") == Some("null")
+    let row = RowChange::without_event(Effect::Write, value.into());
+    let Some(mut members) = may_be_event.then(|| raw_members(text)).flatten() else { return Ok(row) };
+    let schema = members.get("schema").map(|raw| raw.get()).filter(|it| *it == "null" || it.starts_with('{'));
+    if let Some(payload) = members.get("payload").copied().map(RawValue::get)
+        && members.len() == 1 + usize::from(schema.is_some())
     {
-        return Ok(RowChange::without_event(Effect::Delete, &[]));
+        if schema.is_some() && payload == "null" {
+            return Ok(RowChange::without_event(Effect::Delete, Cow::default()));
+        }
+        members = raw_members(payload).unwrap_or_default();
     }
+    let member = |name: &str| members.get(name).copied().map(RawValue::get);
+    match member("__deleted") {
+        Some("true" | "\"true\"") => return Ok(RowChange::without_event(Effect::Delete, Cow::default())),
+        Some(_) => return Ok(RowChange { event: Some(Event::default()), ..row }),
+        None if member("op").is_none() => return Ok(row),
+        None => {}
+    }
+    let parsed = ["op", "source", "ts_ns", "updateDescription", "patch"]
+        .into_iter()
+        .filter_map(|name| Some((Cow::Borrowed(name), Value::parse_json(member(name)?.as_bytes()).ok()?)));
+    let event = Value::Map(parsed.collect());
     // Some converters omit members that are null.
-    let has_rows = ["before", "after", "source"].iter().filter(|name| member(name).is_some()).count() >= 2;
+    let has_rows = ["before", "after", "source"].iter().filter(|name| member(name).is_some()).count() >= 2
+        || event.get("source").is_some_and(|source| source.get("connector").and(source.get("db")).is_some());
     let has_source = member("source").is_some_and(|source| source.starts_with('{'));
     let is_row = |row: &str| row == "null" || row.starts_with('{') || (has_source && row.starts_with('"'));
     let is_event = (has_source || members.keys().all(|name| is_event_member(name)))
         && ["before", "after"].into_iter().filter_map(member).all(is_row);
-    if member("op").is_none() || !has_rows || !is_event {
-        return Ok(RowChange::without_event(Effect::Write, value));
+    if !has_rows || !is_event {
+        return Ok(row);
     }
-    let parsed = ["op", "source", "ts_ns"]
-        .into_iter()
-        .filter_map(|name| Some((Cow::Borrowed(name), Value::parse_json(member(name)?.as_bytes()).ok()?)));
-    let row = member("after").filter(|row| *row != "null");
-    let event = Value::Map(parsed.collect());
-    let effect = of_event(&event, row.is_some())?;
-    Ok(RowChange { effect, row: row.unwrap_or_default().as_bytes(), time_ns: time_ns(&event) })
+    let after = member("after").filter(|row| *row != "null").unwrap_or_default();
+    let effect = of_event(&event, !after.is_empty())?;
+    let document = after.starts_with('"').then(|| Value::parse_json(after.as_bytes()).ok()).flatten();
+    let event = Some(Event { is_document: document.is_some(), ..Event::of(&event) });
+    let row = document.map_or(after.as_bytes().into(), |text| text.to_text().as_bytes().to_vec().into());
+    Ok(RowChange { effect, row, event })
 }
 
-fn time_ns(event: &Value<'_>) -> Option<i64> {
-    if let Value::Int(time_ns) = event.get("ts_ns")?.inner() { Some(*time_ns) } else { None }
+fn raw_members(text: &str) -> Option<BTreeMap<Cow<'_, str>, &RawValue>> {
+    serde_json::from_str(text).ok()
 }
 
-fn of_event(event: &Value<'_>, has_row: bool) -> Result<Effect, String> {
+impl Event {
+    fn of(value: &Value<'_>) -> Event {
+        let mut event = Event::default();
+        if let Some(Value::Int(time_ns)) = value.get("ts_ns").map(Value::inner) {
+            event.time_ns = Some(*time_ns);
+        }
+        let (mut names, mut has_table) = (0_u32, false);
+        for (name, member) in value.get("source").into_iter().flat_map(Value::members) {
+            match (name, member.as_str()) {
+                ("snapshot", Some("last" | "last_in_data_collection")) => event.ends_snapshot = true,
+                ("name" | "db" | "keyspace" | "shard" | "schema" | "table" | "collection", Some(text))
+                    if !text.is_empty() =>
+                {
+                    names = names.wrapping_add(fnv(name.bytes().chain(text.bytes())));
+                    has_table |= matches!(name, "table" | "collection");
+                }
+                _ => {}
+            }
+        }
+        Event { source_table: has_table.then_some(names), ..event }
+    }
+}
+
+/// FNV-1a, with the halves of its 64 bits mixed, so that the sums of similar names differ.
+fn fnv(bytes: impl Iterator<Item = u8>) -> u32 {
+    let hash = bytes
+        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+    ((hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
+}
+
+fn of_event(event: &Value<'_>, has_row: bool) -> Result<Effect, EventError> {
     let is_incremental = || event.get("source")?.get("snapshot")?.as_str().filter(|it| *it == "incremental");
+    let has = |name: &str| event.get(name).is_some_and(|member| !member.is_null());
     match event.get("op").and_then(Value::as_str).unwrap_or_default() {
         "d" => Ok(Effect::Delete),
         "t" => Ok(Effect::Truncate),
-        "c" | "u" | "r" if !has_row => Err("the change event has no row in `after`".to_owned()),
+        "u" if !has_row && (has("updateDescription") || has("patch")) => Err(EventError::PartialDocument),
+        "c" | "u" | "r" if !has_row => Err(EventError::Incomplete("row in `after`")),
         "r" if is_incremental().is_none() => Ok(Effect::Snapshot),
         "c" | "u" | "r" => Ok(Effect::Write),
-        other => Err(format!("the change event has the unknown operation \"{}\"", other.escape_default())),
-    }
-}
-
-/// Whether a string or binary value is Debezium's [`UNAVAILABLE_VALUE`], or a collection with only that.
-pub fn is_unavailable(value: &Value<'_>) -> bool {
-    /// In an array of UUIDs, the placeholder is the name-based UUID of its bytes.
-    const AS_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
-    let bytes = UNAVAILABLE_VALUE.as_bytes();
-    match value.inner() {
-        Value::String(text) => text == UNAVAILABLE_VALUE,
-        Value::Bytes(found) => **found == *bytes,
-        Value::List(items) => match &items[..] {
-            [item] => is_unavailable(item) || item.as_str() == Some(AS_UUID),
-            // In an array of integers, it is one number for each byte.
-            _ => {
-                items.len() == bytes.len()
-                    && items.iter().zip(bytes).all(|(item, byte)| *item == Value::Int((*byte).into()))
-            }
-        },
-        Value::Map(members) => matches!(&members[..], [(key, _)] if key == UNAVAILABLE_VALUE),
-        _ => false,
+        "" => Err(EventError::Incomplete("operation")),
+        other => Err(EventError::UnknownOperation(other.to_owned())),
     }
 }
 
@@ -163,6 +213,33 @@ pub fn key_text(key: &Value<'_>) -> String {
         scalar => text.push_str(&scalar.to_text()),
     }
     text
+}
+
+/// The text by which a key without a schema is compared: that of its value if it is a JSON object, array or string.
+/// Any other key is left as it is, since `1.1` and `1.10` may be different texts.
+pub fn plain_key_text(key: &[u8]) -> Cow<'_, [u8]> {
+    if !matches!(key.trim_ascii_start().first(), Some(b'{' | b'[' | b'"')) || is_key_text(key) {
+        return key.into();
+    }
+    let Ok(value) = Value::parse_json(key) else { return key.into() };
+    let mut text = String::with_capacity(key.len());
+    write_key(&value, &mut text);
+    text.into_bytes().into()
+}
+
+/// Recognizes the usual keys that need no parsing: a compact object with one integer or simple string.
+fn is_key_text(key: &[u8]) -> bool {
+    let is_simple = |text: &[u8]| text.iter().all(|byte| !matches!(byte, b'"' | b'\\'));
+    let Some(member) = key.strip_prefix(b"{\"").and_then(|rest| rest.strip_suffix(b"}")) else {
+        return false;
+    };
+    let (name, rest) = member.split_at(member.iter().position(|byte| *byte == b'"').unwrap_or(0));
+    is_simple(name)
+        && match rest {
+            [b'"', b':', b'"', text @ .., b'"'] => is_simple(text),
+            [b'"', b':', digits @ ..] => digits.iter().all(u8::is_ascii_digit),
+            _ => false,
+        }
 }
 
 fn write_key(value: &Value<'_>, out: &mut String) {
@@ -242,7 +319,7 @@ mod tests {
             let row = after.replace("null", "");
             assert_eq!(
                 of_plain(event.as_bytes()).ok().map(|it| (it.effect, it.row)),
-                expected.map(|effect| (effect, row.as_bytes()))
+                expected.map(|effect| (effect, row.as_bytes().into()))
             );
         }
     }
@@ -267,7 +344,7 @@ mod tests {
         assert_eq!(of_plain(br#"{"schema":null,"payload":null}"#).unwrap().effect, Effect::Delete);
         assert_eq!(
             of_plain(b"\xff \"op\""),
-            Ok(RowChange::without_event(Effect::Write, &b"\xff \"op\""[..]))
+            Ok(RowChange::without_event(Effect::Write, b"\xff \"op\""[..].into()))
         );
     }
 
@@ -282,13 +359,48 @@ mod tests {
     }
 
     #[test]
-    fn the_placeholder_is_found_in_each_form() {
-        let (text, numbers) =
-            (format!("\"{UNAVAILABLE_VALUE}\""), format!("{:?}", UNAVAILABLE_VALUE.as_bytes()));
-        for value in [text.clone(), format!("[{text}]"), format!("{{{text}:{text}}}"), numbers] {
-            assert!(is_unavailable(&json(&value)), "{value}");
+    fn json_keys_without_a_schema_are_compared_by_value() {
+        let text = |key: &str| plain_key_text(key.as_bytes()).into_owned();
+        for (one, other) in [
+            (r#"{"id":10}"#, r#" { "id": 1.0e1 }"#),
+            (r#"{"id":"é/"}"#, r#"{"\u0069d":"\u00e9\/"}"#),
+            (r#"{"a":"x","b":"y"}"#, r#"{"b":"y","a":"x"}"#),
+            ("[1,2]", "[1, 2.0]"),
+            (r#""a""#, r#""\u0061""#),
+        ] {
+            assert_eq!(text(other), one.as_bytes());
+            assert_eq!(text(one), one.as_bytes());
         }
-        assert!(is_unavailable(&Value::Bytes(UNAVAILABLE_VALUE.as_bytes().into())));
-        assert!(!is_unavailable(&json("[]")) && !is_unavailable(&json("\"text\"")));
+        for (one, other) in [("1.1", "1.10"), ("a", r#""a""#), ("[1,2]", "[2,1]"), ("{a}", "{ a}")] {
+            assert_ne!(text(one), text(other));
+        }
+    }
+
+    #[test]
+    fn an_event_may_be_in_a_payload_and_have_a_document() {
+        let event = r#"{"after":"{\"a\": 1}","source":{"collection":"c"},"op":"c"}"#;
+        for value in [
+            event.to_owned(),
+            format!(r#"{{"payload":{event}}}"#),
+            format!(r#"{{"schema":null,"payload":{event}}}"#),
+        ] {
+            assert_eq!(*of_plain(value.as_bytes()).unwrap().row, *br#"{"a": 1}"#);
+        }
+        for value in [r#"{"payload":{"a":1}}"#.to_owned(), format!(r#"{{"id":1,"payload":{event}}}"#)] {
+            assert_eq!(
+                of_plain(value.as_bytes()),
+                Ok(RowChange::without_event(Effect::Write, value.as_bytes().into()))
+            );
+        }
+    }
+
+    #[test]
+    fn a_source_table_is_identified_by_all_of_its_names() {
+        let table = |source: &str| Event::of(&json(&format!(r#"{{"source":{source}}}"#))).source_table;
+        let first = table(r#"{"db":"s1","table":"t2","lsn":1}"#);
+        assert_eq!(first, table(r#"{"table":"t2","schema":null,"db":"s1","lsn":2}"#));
+        assert_ne!(first, table(r#"{"db":"s2","table":"t1"}"#));
+        assert_ne!(first, table(r#"{"db":"s2","table":"t2"}"#));
+        assert_eq!(table(r#"{"db":"s1"}"#), None);
     }
 }
