@@ -5,7 +5,7 @@ use ottla_integration_tests::cli::{Mirror, standby_health};
 use super::*;
 
 /// Repeats the command with the id that `message` offers.
-fn accepting(message: &str) -> String {
+pub(super) fn accepting(message: &str) -> String {
     format!("sync t --once --accept {}", &message.split_once("--accept ").expect(message).1[..8])
 }
 

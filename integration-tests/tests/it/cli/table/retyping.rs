@@ -1,6 +1,6 @@
 //! Schema changes that rewrite a table, or pause it for an answer.
 
-use super::continuity::expect_pause;
+use super::continuity::{accepting, expect_pause};
 use super::*;
 
 /// A line for `produce -k`, whose value is Kafka Connect's JSON.
@@ -9,12 +9,16 @@ fn amount(key: i32, kind: &str, amount: Value) -> String {
     format!("{key}|{}\n", json!({"schema": schema, "payload": {"amount": amount}}))
 }
 
+fn metadata_file(lake: &Lake) -> PathBuf {
+    let directory = lake.directory.path().join("t/metadata");
+    let version = std::fs::read_to_string(directory.join("version-hint.text")).expect("a file");
+    directory.join(format!("v{version}.metadata.json"))
+}
+
 /// The name and the type of each column for values.
 fn columns(lake: &Lake) -> Value {
-    let directory = lake.directory.path().join("t/metadata");
-    let read = |name: &str| std::fs::read_to_string(directory.join(name)).expect("a file");
-    let metadata = read(&format!("v{}.metadata.json", read("version-hint.text")));
-    let metadata: Value = serde_json::from_str(&metadata).expect("JSON");
+    let metadata = std::fs::read(metadata_file(lake)).expect("a file");
+    let metadata: Value = serde_json::from_slice(&metadata).expect("JSON");
     let schema = metadata["schemas"].as_array().and_then(|schemas| schemas.last()).expect("a schema");
     schema["fields"].as_array().expect("fields")[10..].iter().map(|it| fields(it, "name type")).collect()
 }
@@ -40,6 +44,28 @@ fn a_field_keeps_its_column_when_its_type_changes() {
             lake.assert_exact("t", rows as u64, 0);
         }
     }
+}
+
+#[test]
+fn status_names_the_rewrite_that_merges_a_split_field() {
+    let broker = options().start();
+    let lake = Lake::new(&broker);
+    lake.ottla("topic create t");
+    let second = amount(2, "double", json!(2.5)).replace("amount", "amount_2");
+    lake.produce("t -k |", &(amount(1, "int64", json!(5)) + &second));
+    lake.table("sync t --once", 0);
+    // With this mapping, it is the table that 0.1.4 wrote for both types of `amount`.
+    let metadata = std::fs::read_to_string(metadata_file(&lake)).expect("a file");
+    std::fs::write(metadata_file(&lake), metadata.replace(r#"\"amount_2\""#, r#"\"amount\""#))
+        .expect("a file");
+    lake.produce("t -k |", &amount(3, "double", json!(0.5)));
+    lake.table("sync t --once", 0);
+    assert_eq!(columns(&lake), json!([["amount", "long"], ["amount_2", "double"]]));
+    let warnings = lake.table("status t", 0)["warnings"].to_string();
+    assert!(warnings.contains("amount (long), amount_2 (double)"), "{warnings}");
+    lake.table(&accepting(&warnings), 0);
+    assert_eq!(columns(&lake), json!([["amount", "double"]]));
+    assert_eq!(fields(&lake.table("status t", 0), "rows warnings"), json!([3, []]));
 }
 
 #[test]
