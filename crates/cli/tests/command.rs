@@ -356,7 +356,8 @@ fn what_goes_wrong_with_one_name_does_not_keep_the_others() {
     let output = run(&["topic", "delete", "nope", "a", "nope", "b", "-b", &cluster], "");
     assert_eq!(output.status.code(), Some(3));
     assert_eq!(text(&output.stdout), "topic a: deleted\ntopic b: deleted\n");
-    assert_eq!(text(&output.stderr).matches("ottla: topic nope: UNKNOWN_TOPIC_OR_PARTITION").count(), 2);
+    // A name that is repeated counts once.
+    assert_eq!(text(&output.stderr).matches("ottla: topic nope: UNKNOWN_TOPIC_OR_PARTITION").count(), 1);
     let output = run(&["user", "delete", "bob", "alice", "-b", &cluster], "");
     assert_eq!((output.status.code(), &text(&output.stdout)[..]), (Some(3), "user alice: deleted\n"));
 }
