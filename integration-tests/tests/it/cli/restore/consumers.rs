@@ -64,8 +64,8 @@ fn groups_wait_until_an_interrupted_restore_is_finished() {
                 spawn(&target, &[&["consume", "t", "-n", "1", "--format", "{offset}"][..], group].concat())
             });
     await_stable_groups(&target, 3);
-    for consumer in &mut consumers {
-        let lines = lines_of(consumer.stderr.take());
+    let remarks = consumers.each_mut().map(|consumer| lines_of(consumer.stderr.take()));
+    for lines in &remarks {
         wait_until(TIMEOUT, "the note", || {
             lines.try_iter().find(|it| it.contains("waits for its offsets in topic t"))
         });
@@ -80,9 +80,12 @@ fn groups_wait_until_an_interrupted_restore_is_finished() {
     assert!(refusal.contains("(group modern in topic t, group queue in topic t)"), "{refusal}");
     let notes = told(&target, &["restore", place], 0);
     assert!(!notes.contains("note: group"), "{notes}");
-    for mut consumer in consumers {
+    for (mut consumer, remarks) in consumers.into_iter().zip(remarks) {
         assert_eq!(lines_of(consumer.stdout.take()).recv_timeout(TIMEOUT).in_time("a record"), "1");
-        assert_eq!(end_of(&mut consumer), Some(0));
+        let (code, remarks) = (end_of(&mut consumer), Vec::from_iter(remarks).join("\n"));
+        // The share group can get its record just before the topic is opened. That begins a leader epoch, which releases all locks.
+        let has_lost_lock = remarks.contains("may be delivered again: t-0: INVALID_RECORD_STATE");
+        assert_eq!(code, Some(if has_lost_lock { 5 } else { 0 }), "{remarks}");
     }
     assert_eq!(standby_health(&target), Value::Null);
     assert_eq!(rows(&target, &["errors", "--api", "AppendBatches"]), [Value::Null; 0]);
