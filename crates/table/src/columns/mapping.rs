@@ -261,6 +261,13 @@ impl Mapping {
                 && self.fields.iter().filter(|it| it.parent == id && is_branch(it.source.name())).count() > 1
     }
 
+    /// Whether a record type has top-level columns, and whether it has a struct as a branch of a top-level union.
+    pub fn levels_of(&self, record: &str) -> (bool, bool) {
+        let mut branches = self.versions_of(TOP_LEVEL, "").flat_map(|slots| self.bindings(slots));
+        let is_stored = |parent| !record.is_empty() && self.versions_of(parent, record).next().is_some();
+        (is_stored(TOP_LEVEL), branches.any(|branch| is_stored(branch.id)))
+    }
+
     pub fn has_named_record(&self, id: i32) -> bool {
         self.versions.iter().any(|version| version.parent == id && !version.record.is_empty())
     }

@@ -184,6 +184,7 @@ impl Columns {
         if !self.has_typed_fields() && fields.iter().any(needs_column) {
             self.leave_plain_column(answers)?;
         }
+        self.check_level(root, answers)?;
         let mut state = State::clone(&self.current);
         let mut evolution = Evolution { mapping: &mut state.mapping, last_id: &mut state.last_id, answers };
         let mut plan = evolution.plan_struct(TOP_LEVEL, &mut state.schema.fields, record, fields)?;
@@ -195,6 +196,28 @@ impl Columns {
             self.current = Arc::new(state);
         }
         Ok(plan)
+    }
+
+    /// A record's fields are top-level columns, but a union has a struct for each of its record types.
+    fn check_level(&self, root: &typed::Type, answers: Answers<'_>) -> Result<(), ColumnError> {
+        let (kinds, only_other_level) = match root {
+            typed::Type::Union(branches) => (branches.iter().map(|it| &it.kind).collect(), (true, false)),
+            _ => (vec![root], (false, true)),
+        };
+        for kind in kinds {
+            if let typed::Type::Record(record) = kind
+                && self.current.mapping.levels_of(&record.name) == only_other_level
+            {
+                answers.allow_split(
+                    &format!(
+                        "one schema is the record {}, and another is a union with that record",
+                        record.name
+                    ),
+                    "store its fields in top-level columns for the one, and in a struct for the other",
+                )?;
+            }
+        }
+        Ok(())
     }
 
     /// Prepares for the first record with a schema. A stray value that has merely come before it becomes an error row.
@@ -246,6 +269,12 @@ impl Columns {
         let mut ids = BTreeSet::from_iter(typed.map(|binding| binding.id).chain(mapping.plain));
         ids.retain(|id| schema.fields.iter().all(|field| field.id != *id));
         ids.len() as u64
+    }
+
+    /// The number of columns that the writer fills, but that are not [complete](Columns::is_complete).
+    pub(crate) fn incomplete_count(&self) -> u64 {
+        let ids = self.current.described().into_keys();
+        ids.filter(|id| self.current.mapping.uses(*id) && !self.is_complete(*id)).count() as u64
     }
 
     pub(crate) fn plain_column(&self) -> PlainColumn {

@@ -116,6 +116,7 @@ async fn compare(
             "that can no longer be decoded; check the registry, --schema-file and --value-type",
         ),
         (table.state().columns.dropped_count(), "column", "dropped from the table"),
+        (table.state().columns.incomplete_count(), "column", "converted to JSON, or dropped and added again"),
         (result.counts.uncertain, "key", "without a row, whose tombstone may have expired"),
         (earlier_offsets, "offset", "before the table's first row"),
         (result.pending_offsets.unsigned_abs(), "offset", "after the table's last commit"),

@@ -70,6 +70,42 @@ fn a_record_and_a_union_of_records_share_a_column() {
 }
 
 #[test]
+fn a_schema_that_moves_into_or_out_of_a_union_needs_consent() {
+    let (card, cash) = (avro_record("Card", &[("id", "int")]), avro_record("Cash", &[("sum", "int")]));
+    let record = (RecordType::new(SchemaType::Avro, &card), r#"{"id":1}"#);
+    let union = (RecordType::new(SchemaType::Avro, &format!("[{card},{cash}]")), r#"{"Card":{"id":1}}"#);
+    for [first, second] in [[&record, &union], [&union, &record]] {
+        let mut table = Table::new();
+        table.push(&first.0, first.1);
+        table.commit();
+        let question = table.write(&second.0.record(&second.0.encode(second.1))).unwrap_err();
+        assert!(question.contains("one schema is the record Card, and another is a union"), "{question}");
+        table.answer = |_| Some("");
+        table.push(&second.0, second.1);
+        table.accepted.clear();
+        table.answer = |_| None;
+        table.commit();
+        table.push(&first.0, first.1);
+        table.push(&second.0, second.1);
+        let rows = table.rows();
+        assert!(rows[..2] == rows[2..] && rows[0] != rows[1], "{rows:?}");
+    }
+}
+
+#[test]
+fn a_column_that_verify_cannot_compare_is_counted() {
+    let mut table = Table::new();
+    table.push(
+        &avro(&[("n", &avro_record("Item", &[("id", "int")])), ("m", "int")]),
+        r#"{"n":{"id":1},"m":1}"#,
+    );
+    table.commit();
+    assert_eq!(table.writer.columns().incomplete_count(), 0);
+    table.push(&avro(&[("n", "string"), ("m", "string")]), r#"{"n":"a","m":"b"}"#);
+    assert_eq!(table.writer.columns().incomplete_count(), 1);
+}
+
+#[test]
 fn nested_columns_keep_their_nulls_and_lengths() {
     let kind = |item: &str| {
         let counts = format!(
