@@ -14,7 +14,6 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Optional
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
@@ -73,10 +72,10 @@ class Load:
     def __init__(self) -> None:
         self.producer = Producer({**CLIENT, "enable.idempotence": True, "message.timeout.ms": 0, "linger.ms": 1})
         self.numbers = itertools.count()
-        self.acknowledged: dict[bytes, tuple[Optional[int], Optional[int]]] = {}
+        self.acknowledged: dict[bytes, tuple[int | None, int | None]] = {}
         self.errors: list[KafkaError] = []
 
-    def delivered(self, error: Optional[KafkaError], record: Message) -> None:
+    def delivered(self, error: KafkaError | None, record: Message) -> None:
         if error:
             self.errors.append(error)
         self.acknowledged[record.key() or b""] = (record.partition(), record.offset())

@@ -7,9 +7,9 @@ import struct
 import subprocess
 import tempfile
 from collections.abc import Callable
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
-from typing import Any, Optional
+from typing import Any
 from uuid import UUID
 
 import fastavro
@@ -21,10 +21,10 @@ Encoded = tuple[bytes, Row]
 
 TIMEOUT_S = 240
 PARTITIONS = 3
-MIDNIGHT = datetime(2024, 2, 29, tzinfo=timezone.utc)
+MIDNIGHT = datetime(2024, 2, 29, tzinfo=UTC)
 # Bounds are truncated to 16 characters, and are compared as unsigned bytes.
 TEXTS = ["", "apple", "a" * 40, "zebra", "é" * 17, "\U0001f600" * 20, "Z"]
-KEYS: list[tuple[Optional[bytes], Row]] = [
+KEYS: list[tuple[bytes | None, Row]] = [
     (None, {}),
     (b"\xff\0", {"kafka_key_raw": b"\xff\0"}),
     (b"k", {"kafka_key": "k"}),
@@ -88,7 +88,7 @@ def all_types(n: int) -> Encoded:
         **{f"decimal{digits}": Decimal(f"{signed}{'7' * (digits - 5)}.25") for digits in (9, 18, 38, 50)},
         "born": date(1970, 1, 1) + timedelta(days=signed * 100),
         "opens": time(n % 24, 30, 15, 123456),
-        "sent": datetime(1970, 1, 1, tzinfo=timezone.utc) + timedelta(days=signed, milliseconds=n),
+        "sent": datetime(1970, 1, 1, tzinfo=UTC) + timedelta(days=signed, milliseconds=n),
         "wall": datetime(2000, 1, 1) + timedelta(hours=signed, microseconds=n),
         "address": {"city": TEXTS[n % 7], "floor": signed if n % 2 else None} if n % 5 else None,
         "lines": [{"sku": f"s{line}", "sizes": [n, None, 3][:line]} for line in range(n % 5)],
@@ -247,7 +247,7 @@ class Topics:
         self.producer.flush(TIMEOUT_S)
         assert len(self.rows[topic]) == first + count
 
-    def send(self, topic: str, n: int, value: Optional[bytes], columns: Row) -> None:
+    def send(self, topic: str, n: int, value: bytes | None, columns: Row) -> None:
         key, key_columns = KEYS[min(n % 5, 2)]
         headers: list[Any] = [("h", b"\xfe"), ("h", None), ("é", b"")][: n % 4]
         # On both sides of the boundary between two of the table's partitions.
@@ -261,7 +261,7 @@ class Topics:
             "kafka_tombstone": value is None,
         }
 
-        def delivered(error: Optional[KafkaError], message: Message) -> None:
+        def delivered(error: KafkaError | None, message: Message) -> None:
             assert error is None, error
             self.rows[topic].append(row | {"kafka_offset": message.offset()})
 

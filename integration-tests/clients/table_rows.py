@@ -59,7 +59,7 @@ def exact(value: object) -> object:
 
 def check_rows(reader: str, found: list[Row], expected: list[Row], form: Callable[[object], object] = exact) -> None:
     Filter("all rows", "", None, expected).check(reader, found)
-    for row, wanted in zip(sorted(found, key=position), sorted(expected, key=position)):
+    for row, wanted in zip(sorted(found, key=position), sorted(expected, key=position), strict=False):
         for column in row | wanted:
             cell, wanted_cell = row.get(column), wanted.get(column)
             compare = bool if column == "kafka_error" else form

@@ -2,7 +2,7 @@
 
 import json
 import sys
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from functools import partial
 from uuid import UUID
@@ -24,7 +24,7 @@ AVRO_FIELDS = [
     {"name": "id", "type": {"type": "string", "logicalType": "uuid"}},
 ]
 AVRO = json.dumps({"type": "record", "name": "shop.Order", "fields": AVRO_FIELDS})
-ORDER = {"id": UUID(int=7), "at": datetime(1970, 1, 2, tzinfo=timezone.utc), "price": Decimal("12.50"), "state": "Paid"}
+ORDER = {"id": UUID(int=7), "at": datetime(1970, 1, 2, tzinfo=UTC), "price": Decimal("12.50"), "state": "Paid"}
 # What protoc would generate.
 DESCRIPTORS = """
 file { name: "shop/money.proto" package: "shop" syntax: "proto3"
@@ -70,7 +70,7 @@ def main(bootstrap: str, url: str) -> None:
     fields = (MessageField.KEY, MessageField.VALUE)
     for case, (value, serializer, deserialize) in cases.items():
         record, topic = records[f"rust-{case}"], f"python-{case}"
-        for field, data in zip(fields, (record.key(), record.value())):
+        for field, data in zip(fields, (record.key(), record.value()), strict=True):
             read = deserialize(data, SerializationContext(record.topic(), field))
             assert read == value, (case, read)
         for conf in ({}, {"schema.id.serializer": header_schema_id_serializer}):

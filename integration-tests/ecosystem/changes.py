@@ -4,7 +4,6 @@ import json
 from contextlib import closing
 from http import HTTPStatus
 from http.client import HTTPConnection
-from typing import Optional
 
 from cluster import Cluster
 from flow import KEYS, Flow, Output
@@ -48,7 +47,7 @@ def start_connect(trial: Trial, cluster: Cluster, database: PostgreSQL, **connec
     properties.write_text("".join(f"{key}={value}\n" for key, value in worker.items()))
     trial.start_java("connect", "org.apache.kafka.connect.cli.ConnectDistributed", properties, system="debezium")
 
-    def request(method: str, path: str, body: Optional[str] = None) -> tuple[int, bytes]:
+    def request(method: str, path: str, body: str | None = None) -> tuple[int, bytes]:
         with closing(HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as connection:
             connection.request(method, path, body, {"Content-Type": "application/json"})
             response = connection.getresponse()

@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 from contextlib import closing
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from http.client import HTTPConnection
 from pathlib import Path
@@ -135,7 +135,7 @@ class ClickHouse:
         if isinstance(value, (list, tuple)):
             return [self.form(item) for item in value] or None
         if isinstance(value, datetime):
-            value = value.replace(tzinfo=value.tzinfo or timezone.utc)
+            value = value.replace(tzinfo=value.tzinfo or UTC)
         return None if value is None else exact(value.encode() if isinstance(value, str) else value)
 
     def source(self, table: Table) -> str:

@@ -92,9 +92,8 @@ class Source:
         rows = self.database.query(f"SELECT * FROM customers WHERE {condition} ORDER BY id")
         for row in rows:
             row["born"] = date.fromisoformat(row["born"])
-            # Before Python 3.11, a fraction must have three or six digits.
             if seen := row["seen"]:
-                row["seen"] = datetime.fromisoformat(seen.ljust(26, "0") if "." in seen else seen)
+                row["seen"] = datetime.fromisoformat(seen)
         return rows
 
 
@@ -109,7 +108,7 @@ class Selection(NamedTuple):
         query = f"{reader}, WHERE {self.sql}"
         ids, expected = sorted(row["id"] for row in found), [row["id"] for row in self.rows]
         assert ids == expected, f"{query}: {len(ids)} rows, not {len(expected)}; see {set(ids) ^ set(expected)}"
-        for row, wanted in zip(sorted(found, key=lambda row: row["id"]), self.rows):
+        for row, wanted in zip(sorted(found, key=lambda row: row["id"]), self.rows, strict=False):
             assert row["kafka_error"] is None, f"{query}: {row}"
             cells = {name: form(cell) for name, cell in row.items() if not name.startswith("kafka_")}
             assert cells == {name: form(cell) for name, cell in wanted.items()}, f"{query}: {row} is not {wanted}"
@@ -254,7 +253,7 @@ def changes_and_kills(pipeline: Pipeline) -> None:
         ("ALTER COLUMN id TYPE bigint", "id = id + 5000000000"),
     ]
     with source.running(source.any_change):
-        for broker, (alteration, assignment) in zip(BROKERS, alterations):
+        for broker, (alteration, assignment) in zip(BROKERS, alterations, strict=False):
             pipeline.advance()
             cluster.kill(broker)
             source.database.send(f"ALTER TABLE customers {alteration}")
@@ -308,7 +307,9 @@ def rewrite_by_the_writer(pipeline: Pipeline) -> None:
 
     def is_rewritten() -> bool:
         pipeline.events()
-        return all(total(it, "total-position-deletes") < count / 2 for it, count in zip(pipeline.tables(), before))
+        return all(
+            total(it, "total-position-deletes") < count / 2 for it, count in zip(pipeline.tables(), before, strict=True)
+        )
 
     pipeline.trial.until("the writer's rewrite", is_rewritten)
     pipeline.check()

@@ -10,7 +10,7 @@ import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum, IntEnum
-from typing import NamedTuple, Optional
+from typing import NamedTuple
 
 
 class Port(IntEnum):
@@ -70,7 +70,7 @@ SITES_OF_TWO = Layout("sites-of-two", SITES.voters, ("controller", "far1", "near
 class Case:
     name: str
     layout: Layout
-    fault: Optional[Fault] = None
+    fault: Fault | None = None
     links: tuple[Link, ...] = ()
     begins_idle: bool = False
     durability: str = "durable"
@@ -81,7 +81,7 @@ class Case:
     # A second producer writes with acks=1, and must lose nothing either.
     has_acks_one: bool = False
     # The role that is restarted while the fault lasts.
-    restarts_in_fault: Optional[str] = None
+    restarts_in_fault: str | None = None
     # Between one broker and all other hosts.
     round_trip_s: float = 0
 

@@ -7,10 +7,9 @@ import time
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import closing
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from http.client import HTTPConnection
 from pathlib import Path
-from typing import Optional
 
 from cases import Case, Fault, Link, Port
 from hosts import Host, create_bridge
@@ -25,7 +24,7 @@ WAIT_S = 90
 
 def log(text: str) -> None:
     """Uses the same clock as the logs of the nodes."""
-    print(datetime.now(timezone.utc).time().isoformat("milliseconds"), text, flush=True)
+    print(datetime.now(UTC).time().isoformat("milliseconds"), text, flush=True)
 
 
 def wait_for(what: str, is_reached: Callable[[], object], timeout_s: float = WAIT_S) -> None:
@@ -47,7 +46,7 @@ class Node:
         self.directory.mkdir()
         self.host = Host(node_id, self.directory, round_trip_s)
 
-    def configure(self, voters: list["Node"], case: Case) -> None:
+    def configure(self, voters: list[Node], case: Case) -> None:
         listeners = {}
         if self.is_broker:
             listeners["broker"] = f"PLAINTEXT://{self.address(Port.DATA)}"
@@ -83,7 +82,7 @@ class Node:
         self.process.terminate()
         assert self.process.wait(WAIT_S) == 0, f"node {self.id} did not stop cleanly"
 
-    def get(self, path: str) -> Optional[str]:
+    def get(self, path: str) -> str | None:
         """The response body, if the node is listening and the status is 200."""
         assert self.process.poll() is None, f"node {self.id} exited with status {self.process.returncode}"
         with closing(HTTPConnection(self.host.ip, HTTP_PORT, timeout=WAIT_S)) as connection:
@@ -130,7 +129,7 @@ class Cluster:
         node.start()
         wait_for(f"node {node.id} to be ready", node.is_ready)
 
-    def controller(self) -> Optional[Node]:
+    def controller(self) -> Node | None:
         leaders = {term: node for node in self.voters if (term := node.leader_term())}
         return leaders[max(leaders)] if leaders else None
 

@@ -3,7 +3,8 @@
 import threading
 import time
 from functools import partial
-from typing import Any, Optional
+from itertools import pairwise
+from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
@@ -83,14 +84,14 @@ class Workload:
                 for record in consumer.consume(1000, 0):
                     self.on_record(group, record)
 
-    def on_delivery(self, error: Optional[KafkaError], record: Message) -> None:
+    def on_delivery(self, error: KafkaError | None, record: Message) -> None:
         index, number = position(record)
         if error:
             self.errors.append(f"record {number} of partition {index}: {error}")
         else:
             self.successes[f"writes to partition {index}"].append(time.monotonic())
 
-    def on_acks_one(self, error: Optional[KafkaError], record: Message) -> None:
+    def on_acks_one(self, error: KafkaError | None, record: Message) -> None:
         if error:
             self.errors.append(f"record {position(record)} with acks=1: {error}")
         else:
@@ -105,7 +106,7 @@ class Workload:
         self.leader_epochs[index] = max(self.leader_epochs[index], record.leader_epoch() or 0)
         self.successes[f"reads of group {group} from partition {index}"].append(time.monotonic())
 
-    def on_commit(self, group: str, error: Optional[KafkaError], partitions: list[TopicPartition]) -> None:
+    def on_commit(self, group: str, error: KafkaError | None, partitions: list[TopicPartition]) -> None:
         if not error and not any(partition.error for partition in partitions):
             self.successes[f"commits of group {group}"].append(time.monotonic())
 
@@ -114,7 +115,7 @@ class Workload:
         gaps = {}
         for activity, successes in self.successes.items():
             times = [since, *(at for at in successes if at > since), time.monotonic()]
-            gaps[activity] = max(later - earlier for earlier, later in zip(times, times[1:]))
+            gaps[activity] = max(later - earlier for earlier, later in pairwise(times))
         return gaps
 
     def stop_and_verify(self) -> None:
@@ -150,7 +151,7 @@ class Workload:
         consumer = Consumer({**self.settings, **settings})
         consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in self.partitions])
         stored: list[list[int]] = [[] for _ in self.partitions]
-        finished: set[Optional[int]] = set()
+        finished: set[int | None] = set()
         while len(finished) < len(self.partitions):
             record = consumer.poll(WAIT_S)
             assert record is not None, "timed out reading the topic after the repair"

@@ -121,7 +121,7 @@ def examples_of(page: Path) -> list[tuple[str, str]]:
         before, *parts = COMMAND.split(block)
         if before:
             sys.exit(f"{page}: a console block must start with a command, not with:\n{before}")
-        examples += zip(parts[::2], parts[1::2])
+        examples += zip(parts[::2], parts[1::2], strict=True)
     if not examples:
         sys.exit(f"{page} has no commands in console blocks")
     return examples

@@ -24,7 +24,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from decimal import Decimal
 from pathlib import Path
-from typing import IO, Any, Union
+from typing import IO, Any
 
 import fastavro
 from confluent_kafka import Producer
@@ -68,7 +68,7 @@ def orders(schema_id: int) -> Iterator[tuple[bytes, bytes]]:
 
 
 @contextmanager
-def running(command: list[str], output: Union[int, IO[str]]) -> Iterator["subprocess.Popen[str]"]:
+def running(command: list[str], output: int | IO[str]) -> Iterator[subprocess.Popen[str]]:
     with subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT, text=True) as process:
         limit = threading.Timer(TIMEOUT_S, process.kill)
         limit.start()
@@ -105,7 +105,7 @@ class Bench:
             assert self.producer.flush(TIMEOUT_S) == 0
 
     def write_keys(self, topic: str, numbers: Iterable[int]) -> None:
-        for count, (number, (value, _)) in enumerate(zip(numbers, self.records), 1):
+        for count, (number, (value, _)) in enumerate(zip(numbers, self.records, strict=False), 1):
             self.producer.produce(topic, value, b"order-%d" % number)
             if count % 50_000 == 0:
                 self.producer.flush(TIMEOUT_S)
@@ -168,7 +168,9 @@ def rate(bench: Bench) -> None:
             python.append(rows / float(subprocess.check_output(script, timeout=TIMEOUT_S)))
     size = statistics.fmean(len(value) for value, _ in itertools.islice(orders(1), 1000))
     report(f"Avro records of {size:.0f} bytes, rows per CPU second", shown(*own), f"{shown(*python)}: PyIceberg")
-    report("rows per CPU second, ratio to PyIceberg", shown(*(a / b for a, b in zip(own, python)), digits=2))
+    report(
+        "rows per CPU second, ratio to PyIceberg", shown(*(a / b for a, b in zip(own, python, strict=True)), digits=2)
+    )
 
 
 def backlog(bench: Bench) -> None:
@@ -255,8 +257,8 @@ def upsert_rate(bench: Bench) -> None:
         bench.ottla("topic", "create", topic, "--partitions=8")
         bench.write_keys(topic, (number % keys for number in range(rows)))
         turns = [(bench.sync(topic, rows, "--upsert")[0], bench.sync(topic, rows)[0]) for _ in range(bench.turns)]
-        upserts, appends = ([rows / seconds for seconds in column] for column in zip(*turns))
-        ratio = shown(*(a / b for a, b in zip(upserts, appends)), digits=2)
+        upserts, appends = ([rows / seconds for seconds in column] for column in zip(*turns, strict=True))
+        ratio = shown(*(a / b for a, b in zip(upserts, appends, strict=True)), digits=2)
         report(f"upserts of {what}, rows per CPU second", shown(*upserts), f"{shown(*appends)}: appends; ratio {ratio}")
 
 
@@ -289,7 +291,7 @@ def upsert_keys(bench: Bench) -> None:
         ("a start, CPU seconds", 2),
         (f"a commit of {UPDATES_PER_COMMIT:,} updates, CPU ms", 1),
     )
-    for (what, digits), of_small, of_large in zip(figures, *results):
+    for (what, digits), of_small, of_large in zip(figures, *results, strict=False):
         other = f"{shown(of_small, digits=digits)}: with a tenth; ratio {of_large / of_small:.2f}"
         report(f"upsert table with {large:,} keys, {what}", shown(of_large, digits=digits), other)
 

@@ -25,7 +25,7 @@ remove() {
     umount --lazy "$directory/file"
 }
 
-cc -O2 -Wall -Wextra -o "$directory/device" "$(dirname "$0")/device.c" -lm
+cc -std=gnu23 -O2 -Wall -Wextra -o "$directory/device" "$(dirname "$0")/device.c" -lm
 touch "$directory/file"
 mkdir "$directory/mount"
 # A real device does not wait for a core.
