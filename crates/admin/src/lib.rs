@@ -23,6 +23,7 @@ pub mod halted;
 pub mod health;
 pub mod hidden_topics;
 pub mod history;
+pub mod internal_topics;
 pub mod key_placement;
 pub mod lag;
 pub mod lookups;

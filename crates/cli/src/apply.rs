@@ -3,6 +3,7 @@
 mod export;
 mod files;
 mod format;
+mod paths;
 mod show;
 mod strimzi;
 #[cfg(test)]
@@ -108,7 +109,8 @@ pub async fn diff(args: DiffArgs, settings: &Settings, out: OutputWriter) -> Res
     // A reader that has left must not turn a difference into a success.
     let shown = show::plan(&plan, &snapshot.gaps, &mut session.out).and_then(|()| session.out.flush());
     session.out.close_on_error(shown);
-    Ok(if plan.steps.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
+    let is_same = plan.steps.is_empty() && plan.unlisted_acls.is_empty();
+    Ok(if is_same { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
 /// Runs `apply`.

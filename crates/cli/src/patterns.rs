@@ -1,7 +1,8 @@
 //! Selects topics by regular expressions (`--regex`).
 
 use anyhow::{Context, Result, bail};
-use ottla_client_sdk::{Admin, Topic};
+use ottla_admin::internal_topics::is_internal;
+use ottla_client_sdk::Admin;
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::failure::NotFound;
@@ -70,11 +71,6 @@ impl Patterns {
 fn instead_of_glob(text: &str) -> String {
     let is_glob = text.contains('*') && !text.contains(".*") && !text.contains(['\\', '[', '(']);
     if is_glob { format!(" (did you mean '{}'?)", text.replace('*', ".*")) } else { String::new() }
-}
-
-/// Whether patterns leave the topic out. Brokers do not mark all of their own topics, such as `__remote_log_metadata`.
-pub fn is_internal(topic: &Topic) -> bool {
-    topic.is_internal || topic.name.starts_with("__")
 }
 
 /// The topics that arguments stand for: themselves, or with `is_regex` the existing ones that match and are not internal.

@@ -15,6 +15,7 @@ use ottla_admin::brokers::unless_quorum_is_lost;
 use ottla_admin::copies::{self, Closure};
 use ottla_admin::error::PlanError;
 use ottla_admin::health::Trouble;
+use ottla_admin::internal_topics::is_internal;
 use ottla_admin::names::nearest;
 use ottla_admin::offset_spec::{OFFSET_SPEC_FORMS, OffsetSpec, parse_offset_spec};
 use ottla_admin::purge::{PROTECTION, is_protected, may_describe_settings};
@@ -263,8 +264,8 @@ async fn list(
 ) -> Result<()> {
     let patterns = is_regex.then(|| Patterns::parse(names)).transpose()?;
     let is_wanted = |topic: &&Topic| match &patterns {
-        Some(patterns) => patterns.matches(&topic.name) && (internal || !patterns::is_internal(topic)),
-        None if names.is_empty() => internal || !topic.is_internal,
+        Some(patterns) => patterns.matches(&topic.name) && (internal || !is_internal(topic)),
+        None if names.is_empty() => internal || !is_internal(topic),
         None => names.iter().any(|name| name == topic.name.as_str()),
     };
     let admin = session.admin();
@@ -293,7 +294,7 @@ async fn list(
                     .unwrap_or(0),
                 under_replicated,
                 offline,
-                is_internal: topic.is_internal,
+                is_internal: is_internal(topic),
                 is_closed: closed.contains_key(topic.name.as_str()),
                 last_use: last_uses.as_ref().map(|uses| uses.rows[index]),
             }

@@ -1,5 +1,6 @@
 //! Error messages in responses: their maximum length, and those that brokers share with the controller.
 
+use ottla_protocol::text::abridged;
 use ottla_protocol::wire::Str;
 
 use crate::config::keys::topic::OTTLA_DELETION_PROTECTION;
@@ -19,10 +20,5 @@ pub fn protection_text(topic: &str, what: &str) -> String {
 /// An error message that fits into every version of a response. If it repeats long names, its middle is omitted.
 #[must_use]
 pub fn error_text(text: &str) -> Str {
-    if text.len() <= ERROR_TEXT_BYTES_MAX {
-        return Str::from(text);
-    }
-    let head = &text[..text.floor_char_boundary(ERROR_TEXT_BYTES_MAX / 2)];
-    let tail = &text[text.ceil_char_boundary(text.len() - ERROR_TEXT_BYTES_MAX / 2)..];
-    Str::from(format!("{head} ... {tail}"))
+    Str::from(&*abridged(text, ERROR_TEXT_BYTES_MAX))
 }

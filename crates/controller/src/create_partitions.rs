@@ -76,13 +76,13 @@ impl Controller<'_> {
         refuse_internal(&topic.name, "its partitions cannot be added to")?;
         let present = topic.partitions.len();
         let additional = additional(topic, request.count)?;
+        self.check_partitions_quota(&topic.name, topic.owner.as_deref(), additional)?;
         if additional > partitions_left {
             let text = format!(
                 "Excessively large number of partitions per request: at most {PARTITIONS_PER_REQUEST_MAX}."
             );
             return Err((ErrorCode::PolicyViolation, text));
         }
-        self.check_partitions_quota(&topic.name, topic.owner.as_deref(), additional)?;
         let first = i32::try_from(present).expect("partition numbers are 32 bits");
         let replicas = match &request.assignments {
             None => {

@@ -101,6 +101,8 @@ impl Controller<'_> {
         self.check_name(&topic.name)?;
         let configs = topic_configs(topic, self.image.feature(OTTLA_FEATURE))?;
         let is_tiered = self.check_new_tier(&topic.name, &configs)?;
+        // Before the limit of a request, so that `ottla apply` can validate the partitions of a whole plan.
+        self.check_partitions_quota(&topic.name, owner, usize::try_from(topic.num_partitions).unwrap_or(0))?;
         let replicas = if topic.assignments.is_empty() {
             self.automatic(topic, partitions_left, context)?
         } else {

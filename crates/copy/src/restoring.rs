@@ -43,9 +43,9 @@ pub(crate) fn new_names<'a>(
             return Err(Error::Refused(format!("topic {old} is renamed twice")));
         }
         // A target that lacks one of its own topics so far would create it, with the wrong partitions and cleanup.
-        if new != old && new.starts_with("__") {
+        if new != old && ottla_admin::internal_topics::is_internal_name(new) {
             return Err(Error::Refused(format!(
-                "topic {old} cannot be renamed to {new}: choose a name that does not begin with __, which is reserved for internal topics"
+                "topic {old} cannot be renamed to {new}: that name is reserved for an internal topic"
             )));
         }
         name.clone_from(new);

@@ -118,6 +118,16 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     if text.contains(is_unprintable) { text.replace(is_unprintable, " ").into() } else { text.into() }
 }
 
+/// `text` without its middle, if it has more than `bytes_max` bytes.
+pub fn abridged(text: &str, bytes_max: usize) -> Cow<'_, str> {
+    if text.len() <= bytes_max {
+        return text.into();
+    }
+    let head = &text[..text.floor_char_boundary(bytes_max / 2)];
+    let tail = &text[text.ceil_char_boundary(text.len() - bytes_max / 2)..];
+    format!("{head} ... {tail}").into()
+}
+
 /// `text` with `\uXXXX` for each [unprintable](is_unprintable) character, where nothing may be lost. A line of JSON keeps its meaning.
 pub fn escaped(text: &str) -> Cow<'_, str> {
     let is_plain = text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~'));

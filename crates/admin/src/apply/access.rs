@@ -18,12 +18,12 @@ pub(super) fn names_caller(acl: &Acl, snapshot: &Snapshot) -> bool {
     snapshot.caller.as_deref().is_none_or(|caller| name == Some(caller) || name == Some("*"))
 }
 
-/// Returns a topic that is not pruned, although the files do not manage it, and to which the ACL applies.
-fn spared_topic_of<'a>(acl: &Acl, spared: &BTreeSet<&'a str>) -> Option<&'a str> {
+/// Returns one of the topics to which the ACL applies.
+fn topic_of<'a>(acl: &Acl, topics: &BTreeSet<&'a str>) -> Option<&'a str> {
     let is_wildcard = acl.pattern_type == PatternType::Literal && acl.resource == "*";
     let is_own = |name: &str| acl.pattern_type == PatternType::Literal && acl.resource == name;
     let from = if is_wildcard { "" } else { acl.resource.as_str() };
-    let candidates = spared.range::<str, _>((Bound::Included(from), Bound::Unbounded)).copied();
+    let candidates = topics.range::<str, _>((Bound::Included(from), Bound::Unbounded)).copied();
     // Every cluster has internal topics, so they would keep all broad patterns.
     candidates
         .take_while(|name| acls::applies_to(acl, name))
@@ -40,15 +40,25 @@ pub(super) fn plan_acls(wanted: &Wanted, snapshot: &Snapshot, spared: &BTreeSet<
             "the cluster has no authorizer, so it cannot have ACLs: set authorizer.class.name on its nodes";
         plan.mistakes.push(Mistake::at(&entry.origin, text));
     }
+    if snapshot.are_acls_hidden {
+        plan.notes.push(
+            "ACLs were not compared, since this user lacks the Describe permission on the cluster".to_owned(),
+        );
+    }
     let Some(present) = &snapshot.acls else { return };
+    let revoked_by = |acl: &Acl| wanted.complete_users.get(acl.principal.strip_prefix("User:")?);
     let mut pruned = BTreeSet::new();
     for acl in present.iter().filter(|acl| !wanted.acls.contains_key(*acl)) {
+        if revoked_by(acl).is_some() {
+            pruned.insert(acl);
+            continue;
+        }
         let mut scopes = wanted.prune.iter().filter(|scope| is_within(acl, scope)).peekable();
         // The ACLs of hidden topics must stay, and so must the denial that hides them.
         if scopes.peek().is_none() || scopes.any(|scope| snapshot.partly_hidden_scopes.contains(scope)) {
             continue;
         }
-        match spared_topic_of(acl, spared) {
+        match topic_of(acl, spared) {
             None => _ = pruned.insert(acl),
             Some(topic) if topic == acl.resource && acl.pattern_type == PatternType::Literal => {}
             Some(topic) => plan.notes.push(format!(
@@ -58,6 +68,13 @@ pub(super) fn plan_acls(wanted: &Wanted, snapshot: &Snapshot, spared: &BTreeSet<
     }
     let is_removed =
         |acl: &&Acl| wanted.acls.get(*acl).map_or_else(|| pruned.contains(*acl), |entry| entry.is_absent);
+    let described = BTreeSet::from_iter(wanted.topics_with_acls.iter().map(String::as_str));
+    let is_described = |acl: &&Acl| {
+        acl.principal.strip_prefix("User:").is_some_and(|name| wanted.users.contains_key(name))
+            || topic_of(acl, &described).is_some()
+    };
+    let unlisted = present.iter().filter(|acl| !wanted.acls.contains_key(*acl) && !pruned.contains(*acl));
+    plan.unlisted_acls = unlisted.filter(is_described).cloned().collect();
     let added = wanted.acls.iter().filter(|(acl, entry)| !entry.is_absent && !present.contains(acl));
     for (acl, entry) in added.clone() {
         let step = plan.add(Step::AddAcl(acl.clone()), Some(&entry.origin), snapshot);
@@ -69,8 +86,8 @@ pub(super) fn plan_acls(wanted: &Wanted, snapshot: &Snapshot, spared: &BTreeSet<
     let guarded: BTreeSet<_> =
         remaining.map(|acl| (acl.resource_type, acl.pattern_type, acl.resource.as_str())).collect();
     for acl in present.iter().filter(is_removed) {
-        let step =
-            plan.add(Step::RemoveAcl(acl.clone()), wanted.acls.get(acl).map(|it| &it.origin), snapshot);
+        let origin = wanted.acls.get(acl).map(|it| &it.origin).or_else(|| revoked_by(acl));
+        let step = plan.add(Step::RemoveAcl(acl.clone()), origin, snapshot);
         match acl.permission {
             Permission::Deny => step.warnings.push("Removing this denial widens access.".to_owned()),
             Permission::Allow => step.warnings.extend(about_caller(acl, snapshot, "removes a permission of")),
@@ -201,12 +218,16 @@ pub(super) fn plan_quotas(wanted: &Wanted, snapshot: &Snapshot, plan: &mut Plan)
         mentioned.insert(place);
     }
     let entities: BTreeSet<&QuotaEntity> = mentioned.iter().map(|(entity, _)| entity).collect();
-    for (entity, key) in
-        present.keys().filter(|place| entities.contains(&place.0) && !mentioned.contains(place))
-    {
-        plan.notes.push(format!(
-            "{entity} keeps its quota {}: an entry with `absent: true` removes it",
-            key.name()
-        ));
+    for ((entity, key), value) in present.iter().filter(|(place, _)| !mentioned.contains(place)) {
+        let user = entity.user.as_ref().and_then(QuotaName::given).filter(|_| entity.client_id.is_none());
+        if let Some(origin) = user.and_then(|name| wanted.complete_users.get(name)) {
+            let step = Step::SetQuota { entity: entity.clone(), key: *key, from: Some(*value), to: None };
+            plan.add(step, Some(origin), snapshot);
+        } else if entities.contains(entity) {
+            plan.notes.push(format!(
+                "{entity} keeps its quota {}: an entry with `absent: true` removes it",
+                key.name()
+            ));
+        }
     }
 }

@@ -100,9 +100,7 @@ struct Run<'a> {
 impl Run<'_> {
     async fn schemas(&mut self, steps: &[PlannedStep], snapshot: &Snapshot) -> Result<(), RegistryError> {
         let registry = self.target.registry;
-        let subjects = snapshot.subjects.iter().flatten();
-        let mut versions: BTreeMap<_, _> =
-            subjects.filter_map(|(subject, it)| Some((subject.clone(), it.wanted_version?))).collect();
+        let mut versions = snapshot.wanted_versions();
         for planned in steps {
             match &planned.step {
                 Step::SetCompatibility { subject, to, .. } => {

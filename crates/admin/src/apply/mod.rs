@@ -8,12 +8,14 @@
 //! 4. [`carry_out`] makes the steps. After an interruption at any of them, a new plan has the remaining ones.
 
 mod access;
+mod capacity;
 mod execute;
 mod export;
 mod plan;
 mod read;
 mod review;
 mod snapshot;
+mod subjects;
 #[cfg(test)]
 mod tests;
 mod topics;

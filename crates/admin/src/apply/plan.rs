@@ -1,12 +1,10 @@
 //! The steps from a snapshot to the wanted state, and their order.
 
-use std::collections::BTreeSet;
-
 use ottla_client_sdk::{Acl, ConfigChange, Permission, QuotaEntity, QuotaKey, ResourceType, ScramMechanism};
 
 use super::snapshot::Snapshot;
 use super::wanted::{Mistake, Origin, Wanted};
-use super::{access, topics};
+use super::{access, subjects, topics};
 use crate::topic_change::{AddedPartitions, TopicChange};
 
 /// The warning of a deletion that loses no record.
@@ -138,6 +136,8 @@ pub struct Plan {
     pub steps: Vec<PlannedStep>,
     /// What is left as it is, although a reader might expect otherwise.
     pub notes: Vec<String>,
+    /// The ACLs of the files' topics and users that the files do not have, and that no step removes.
+    pub unlisted_acls: Vec<Acl>,
     /// If there are any, the steps must not be made.
     pub mistakes: Vec<Mistake>,
 }
@@ -183,7 +183,7 @@ fn stage(step: &Step, snapshot: &Snapshot) -> Stage {
 /// The same inputs always give the same plan.
 pub fn plan(wanted: &Wanted, snapshot: &Snapshot) -> Plan {
     let mut plan = Plan::default();
-    plan_schemas(wanted, snapshot, &mut plan);
+    subjects::plan(wanted, snapshot, &mut plan);
     let spared = topics::plan(wanted, snapshot, &mut plan);
     access::plan_acls(wanted, snapshot, &spared, &mut plan);
     access::plan_users(wanted, snapshot, &mut plan);
@@ -200,62 +200,4 @@ pub fn plan(wanted: &Wanted, snapshot: &Snapshot) -> Plan {
 
 fn removes_cluster_denial(step: &Step) -> bool {
     matches!(step, Step::RemoveAcl(acl) if acl.permission == Permission::Deny && acl.resource_type == ResourceType::Cluster)
-}
-
-/// The wanted subjects, each after those that it refers to; and those that cannot be ordered, because they refer to each other.
-pub(super) fn subjects_in_order(wanted: &Wanted) -> (Vec<&str>, Vec<&str>) {
-    let (mut ordered, mut left) =
-        (Vec::new(), BTreeSet::from_iter(wanted.schemas.keys().map(String::as_str)));
-    loop {
-        let is_ready = |subject: &&str| {
-            let mut references = wanted.schemas[*subject].source.references.iter();
-            references
-                .all(|it| it.subject == *subject && it.version > 0 || !left.contains(it.subject.as_str()))
-        };
-        let ready: Vec<&str> = left.iter().copied().filter(is_ready).collect();
-        if ready.is_empty() {
-            return (ordered, left.into_iter().collect());
-        }
-        ready.iter().for_each(|subject| _ = left.remove(subject));
-        ordered.extend(ready);
-    }
-}
-
-fn plan_schemas(wanted: &Wanted, snapshot: &Snapshot, plan: &mut Plan) {
-    let Some(subjects) = &snapshot.subjects else { return };
-    let (ordered, circular) = subjects_in_order(wanted);
-    for subject in circular {
-        let text = format!("subject {subject}: its references form a cycle");
-        plan.mistakes.push(Mistake::at(&wanted.schemas[subject].origin, text));
-    }
-    for subject in ordered {
-        let (schema, Some(state)) = (&wanted.schemas[subject], subjects.get(subject)) else { continue };
-        for reference in &schema.source.references {
-            let Some(other) = subjects.get(&reference.subject).filter(|it| it.wanted_version.is_none())
-            else {
-                continue;
-            };
-            let next = other.latest.as_ref().map_or(1, |(version, _)| version + 1);
-            if reference.version > next {
-                let text = format!(
-                    "subject {subject} refers to version {} of {}, which does not exist; without `version`, it refers to the schema in the files",
-                    reference.version, reference.subject
-                );
-                plan.mistakes.push(Mistake::at(&schema.origin, text));
-            }
-        }
-        let (subject, origin) = (subject.to_owned(), Some(&schema.origin));
-        let from = state.compatibility.as_ref().map(|it| it.level.clone());
-        if let Some(to) = schema.compatibility.clone().filter(|to| from.as_ref() != Some(to)) {
-            plan.add(Step::SetCompatibility { subject: subject.clone(), from, to }, origin, snapshot);
-        }
-        match (state.wanted_version, &state.latest) {
-            (None, latest) => _ = plan.add(Step::RegisterSchema { subject, is_new_subject: latest.is_none() }, origin, snapshot),
-            (Some(version), Some((latest, _))) if version < *latest => plan.notes.push(format!(
-                "subject {subject} has the schema of {} as version {version}, but its latest version is {latest}",
-                schema.origin
-            )),
-            (Some(_), _) => {}
-        }
-    }
 }

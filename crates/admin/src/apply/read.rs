@@ -13,11 +13,12 @@ use ottla_protocol::generated::metadata::{MetadataRequest, MetadataRequestTopic,
 use ottla_protocol::text::counted;
 
 use super::access::canonical;
-use super::plan::subjects_in_order;
 use super::snapshot::{Gap, Snapshot, SubjectState, THROTTLE_KEYS, TopicState, UserState};
+use super::subjects::subjects_in_order;
 use super::topics::is_of_brokers;
 use super::wanted::{Password, Scope, Wanted};
 use super::{ApplyError, Target};
+use crate::internal_topics::is_internal;
 use crate::lookups::{PATIENCE, briefly};
 use crate::moves::{self, Move};
 use crate::refusals::is_denial;
@@ -46,8 +47,11 @@ impl Snapshot {
     ) -> LocalBoxFuture<'a, Result<Snapshot, ApplyError>> {
         Box::pin(async move {
             let mut reader = Reader::new(target, wanted, &wanted.prune);
-            if !wanted.acls.is_empty() || !wanted.prune.is_empty() {
-                reader.acls(!wanted.acls.is_empty()).await?;
+            let changes_acls = !wanted.acls.is_empty() || !wanted.complete_users.is_empty();
+            if changes_acls || !wanted.prune.is_empty() {
+                reader.acls(changes_acls).await?;
+            } else if !wanted.topics_with_acls.is_empty() || !wanted.users.is_empty() {
+                reader.acls_if_authorized().await?;
             }
             if !wanted.topics.is_empty() || !wanted.prune.is_empty() {
                 reader.topics().await?;
@@ -56,7 +60,7 @@ impl Snapshot {
                 reader.users().await?;
                 reader.compare_passwords().await?;
             }
-            if !wanted.quotas.is_empty() {
+            if !wanted.quotas.is_empty() || !wanted.complete_users.is_empty() {
                 reader.quotas().await?;
             }
             if !wanted.schemas.is_empty() {
@@ -142,8 +146,9 @@ impl<'a> Reader<'a> {
             Some(None) => self.snapshot.lacks_authorizer = true,
             None => {}
         }
-        let may_remove =
-            !self.wanted.prune.is_empty() || self.wanted.acls.values().any(|entry| entry.is_absent);
+        let may_remove = !self.wanted.prune.is_empty()
+            || !self.wanted.complete_users.is_empty()
+            || self.wanted.acls.values().any(|entry| entry.is_absent);
         if may_remove && self.snapshot.acls.is_some() {
             // Kafka describes the settings of an authorizer only if they are set, and then without their values.
             let settings = self.broker_settings().await;
@@ -154,6 +159,18 @@ impl<'a> Reader<'a> {
             });
         }
         Ok(())
+    }
+
+    /// Files without ACLs need no permission on the cluster, and must not cause a denial.
+    async fn acls_if_authorized(&mut self) -> Result<(), Error> {
+        match self.admin.cluster_authorized_operations().await {
+            Ok(granted) if granted.contains(&Operation::Describe) => self.acls(false).await,
+            Ok(_) | Err(Error::Unsupported { .. }) => {
+                self.snapshot.are_acls_hidden = true;
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// The settings of any broker, if the user may read them.
@@ -200,7 +217,7 @@ impl<'a> Reader<'a> {
                 partitions: topic.partitions_count(),
                 replicas: (counts.clone().min().unwrap_or(0), counts.max().unwrap_or(0)),
                 settings: None,
-                is_internal: topic.is_internal,
+                is_internal: is_internal(topic),
                 is_closed: closed.contains(topic.name.as_str()),
             };
             self.snapshot.topics.insert(topic.name.to_string(), state);
@@ -520,7 +537,7 @@ async fn wanted_subjects(
     wanted: &Wanted,
 ) -> Result<BTreeMap<String, SubjectState>, RegistryError> {
     let (mut subjects, mut versions) = (BTreeMap::new(), BTreeMap::new());
-    for subject in subjects_in_order(wanted).0 {
+    for subject in subjects_in_order(wanted).ordered {
         let schema = &wanted.schemas[subject];
         let latest = found(registry.version(subject, None, false).await)?.map(|it| (it.version, it.source));
         let source = if latest.is_some() {

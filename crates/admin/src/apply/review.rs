@@ -12,7 +12,7 @@ use super::plan::{EMPTY_TOPIC, Plan, PlannedStep, Step};
 use super::read::{REQUESTS_AT_ONCE, resolve};
 use super::snapshot::Snapshot;
 use super::wanted::{Mistake, Origin, Wanted};
-use super::{ApplyError, Target};
+use super::{ApplyError, Target, capacity};
 use crate::error::is_unreachable;
 use crate::refusals::is_denial;
 use crate::schemas::{RegistryError, Verdict};
@@ -42,12 +42,12 @@ pub fn review<'a>(
             return Ok(());
         }
         let admin = target.client.admin();
-        let reviewer =
-            Reviewer { target, admin: &admin, wanted, snapshot, purpose, is_read_only: Cell::new(false) };
+        let (versions, is_read_only) = (snapshot.wanted_versions(), Cell::new(false));
+        let reviewer = Reviewer { target, admin: &admin, wanted, snapshot, versions, purpose, is_read_only };
         if purpose == Purpose::Apply {
             plan.mistakes.extend(missing_cluster_permissions(&admin, &plan.steps).await?);
         }
-        let level_changes: Vec<String> = plan
+        let level_changes: BTreeSet<String> = plan
             .steps
             .iter()
             .filter_map(|it| match &it.step {
@@ -65,6 +65,8 @@ pub fn review<'a>(
                 "the cluster has not validated all steps, since this user is not authorized to make them"
                     .to_owned(),
             );
+        } else if plan.mistakes.is_empty() {
+            plan.mistakes.extend(capacity::check(target, &plan.steps).await?);
         }
         let grown: Vec<_> = plan.steps.iter().filter_map(|it| it.step.topic_change()?.grown()).collect();
         let mut warnings =
@@ -134,6 +136,7 @@ struct Reviewer<'a> {
     admin: &'a Admin,
     wanted: &'a Wanted,
     snapshot: &'a Snapshot,
+    versions: BTreeMap<String, i32>,
     purpose: Purpose,
     /// Set when a comparison has been denied a validation. No more are attempted, since each denial is audited.
     is_read_only: Cell<bool>,
@@ -143,7 +146,7 @@ impl Reviewer<'_> {
     async fn review(
         &self,
         planned: &mut PlannedStep,
-        level_changes: &[String],
+        level_changes: &BTreeSet<String>,
     ) -> Result<Option<Mistake>, ApplyError> {
         let validated = match &planned.step {
             Step::RegisterSchema { subject, .. } => {
@@ -261,10 +264,7 @@ impl Reviewer<'_> {
 
     async fn check_schema(&self, subject: &str, has_new_level: bool) -> Result<Option<Mistake>, ApplyError> {
         let (schema, registry) = (&self.wanted.schemas[subject], self.target.registry);
-        let subjects = self.snapshot.subjects.iter().flatten();
-        let versions =
-            subjects.filter_map(|(subject, state)| Some((subject.clone(), state.wanted_version?))).collect();
-        let verdict = match resolve(registry, self.wanted, subject, &versions).await {
+        let verdict = match resolve(registry, self.wanted, subject, &self.versions).await {
             Ok(Some(source)) => registry.check(subject, &source, None, schema.normalize).await,
             // It cannot be parsed before the schemas that it refers to are registered.
             Ok(None) => return Ok(None),

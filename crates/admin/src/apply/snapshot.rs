@@ -26,6 +26,8 @@ pub struct Snapshot {
     pub(super) usable_brokers: usize,
     pub(super) acls: Option<BTreeSet<Acl>>,
     pub(super) lacks_authorizer: bool,
+    /// Whether the user may not list the ACLs, which the files do not need.
+    pub(super) are_acls_hidden: bool,
     /// Whether the brokers are known to deny access to a resource without ACLs.
     pub(super) denies_by_default: bool,
     pub(super) users: Option<BTreeMap<String, UserState>>,
@@ -77,6 +79,12 @@ impl Snapshot {
     /// The value of a topic's setting, if it is known.
     pub(super) fn effective<'a>(&'a self, topic: &'a TopicState, key: &str) -> Option<&'a str> {
         topic.settings.as_ref()?.get(key).or_else(|| self.defaults.get(key)).map(String::as_str)
+    }
+
+    /// By subject, the versions of the wanted schemas that are registered.
+    pub(super) fn wanted_versions(&self) -> BTreeMap<String, i32> {
+        let subjects = self.subjects.iter().flatten();
+        subjects.filter_map(|(subject, it)| Some((subject.clone(), it.wanted_version?))).collect()
     }
 
     /// Whether a topic has the throttles of a move by `ottla`, which stay if that command is interrupted.

@@ -212,7 +212,10 @@ prop_compose! {
         quotas in btree_map(quota(), select(&[1.0, 2.0][..]), 0..4),
         subjects in btree_map(name(&["s", "t"]), (maybe(name(&["FULL", "NONE"])), vec(name(&["a", "b"]), 1..3)), 0..3),
     ) -> Cluster {
-        let topics = topics.into_iter().map(|(name, (partitions, replicas, settings))| (name, topic(partitions, replicas, settings)));
+        let topics = topics.into_iter().map(|(name, (partitions, replicas, settings))| {
+            let is_internal = crate::internal_topics::is_internal_name(&name);
+            (name, TopicState { is_internal, ..topic(partitions, replicas, settings) })
+        });
         let passwords = users.into_iter().flat_map(|(user, (password, count))| {
             ScramMechanism::ALL.into_iter().rev().take(count).map(move |it| ((user.clone(), it.code()), password.clone()))
         });
@@ -228,6 +231,7 @@ prop_compose! {
         quotas in btree_map(quota(), maybe(select(&[1.0, 3.0][..])), 0..4),
         schemas in btree_map(name(&["s", "t"]), (maybe(name(&["FULL", "BACKWARD"])), name(&["a", "c"])), 0..3),
         prune in vec(select(&["shop.*", "other", "*"][..]), 0..2),
+        complete_users in btree_set(name(USERS), 0..2),
     ) -> Wanted {
         let origin = Origin::default;
         let topics = topics.into_iter().map(|(name, (partitions, replicas, settings))| {
@@ -242,6 +246,7 @@ prop_compose! {
             users: users.into_iter().map(|(name, password)| (name, user(password))).collect(),
             quotas: quotas.into_iter().map(|(place, value)| (place, WantedQuota { value, origin: origin() })).collect(),
             schemas: schemas.into_iter().map(|(subject, it)| (subject, schema(it))).collect(),
+            complete_users: complete_users.into_iter().map(|name| (name, origin())).collect(),
             prune: prune.into_iter().map(|text| Scope::parse(text).unwrap()).collect(),
             ..Wanted::default()
         }
@@ -271,7 +276,9 @@ proptest! {
             prop_assert!(wanted.prune.iter().any(|scope| scope.contains(name)) && !wanted.topics.contains_key(name));
             prop_assert!(!name.starts_with("__") && !name.ends_with("-changelog"));
         }
-        for acl in before.acls.difference(&after.acls).filter(|acl| !wanted.acls.contains_key(acl)) {
+        let is_complete = |acl: &&Acl| wanted.complete_users.contains_key(&acl.principal["User:".len()..]);
+        prop_assert!(after.acls.iter().filter(is_complete).all(|acl| wanted.acls.contains_key(acl)));
+        for acl in before.acls.difference(&after.acls).filter(|acl| !wanted.acls.contains_key(acl) && !is_complete(acl)) {
             prop_assert!(acl.resource_type == ResourceType::Topic && wanted.prune.iter().any(|scope| scope.contains(&acl.resource)));
         }
         for count in 0..=first.steps.len() {
@@ -445,6 +452,53 @@ fn pruning_keeps_the_acls_of_spared_unmanaged_and_hidden_topics() {
     );
     snapshot.partly_hidden_scopes.clone_from(&wanted.prune);
     assert_eq!(removed(&plan(&wanted, &snapshot)), []);
+}
+
+#[test]
+fn a_complete_user_loses_its_other_acls_and_quotas_and_those_of_others_are_reported() {
+    let (mut cluster, mut wanted) = topics(&["shop.a"]);
+    let read =
+        |user: &str, topic| Acl::allow(&format!("User:{user}"), Operation::Read, ResourceType::Topic, topic);
+    let (kept, revoked) = (read("app", "kept"), read("app", "old"));
+    let unlisted = [read("anna", "other"), read("bob", "shop.").prefixed()];
+    cluster.acls =
+        [kept.clone(), revoked.clone(), read("bob", "other")].into_iter().chain(unlisted.clone()).collect();
+    let (entity, key) = (QuotaEntity::default().user("app"), QuotaKey::ProducerByteRate);
+    cluster.quotas = [((entity.clone(), key), 1.0), ((entity.clone().client_id("one"), key), 2.0)].into();
+    wanted.acls.insert(kept, WantedAcl { is_absent: false, origin: Origin::default() });
+    wanted.complete_users.insert("app".to_owned(), Origin::default());
+    wanted.users.insert("anna".to_owned(), WantedUser { password: None, origin: Origin::default() });
+    wanted.topics_with_acls.insert("shop.a".to_owned());
+    let plan = plan(&wanted, &cluster.snapshot(&wanted));
+    assert_eq!(
+        Vec::from_iter(plan.steps.into_iter().map(|it| it.step)),
+        [Step::SetQuota { entity, key, from: Some(1.0), to: None }, Step::RemoveAcl(revoked)]
+    );
+    assert_eq!(BTreeSet::from_iter(plan.unlisted_acls), unlisted.into());
+}
+
+#[test]
+fn subjects_follow_their_references_and_long_chains_and_cycles_are_mistakes() {
+    let chain = |length: usize, last: Option<usize>| {
+        let schema = |next: Option<usize>| {
+            let mut source = source("a");
+            source.references.extend(next.map(|it| Reference {
+                name: "n".to_owned(),
+                subject: it.to_string(),
+                version: -1,
+            }));
+            WantedSchema { source, normalize: false, compatibility: None, origin: Origin::default() }
+        };
+        let schemas =
+            (0..=length).map(|at| (at.to_string(), schema(if at < length { Some(at + 1) } else { last })));
+        let wanted = Wanted { schemas: schemas.collect(), ..Wanted::default() };
+        let order = subjects::subjects_in_order(&wanted);
+        (order.ordered.join(" "), Vec::from_iter(order.mistakes.into_iter().map(|it| it.text)))
+    };
+    assert_eq!(chain(2, None), ("2 1 0".to_owned(), Vec::new()));
+    assert_eq!(chain(1000, None).1, [""; 0]);
+    assert_eq!(chain(100_000, None).1, ["subject 98999: it ends a chain of more than 1000 references"]);
+    assert_eq!(chain(1, Some(0)).1[0], "subject 0: its references form a cycle");
 }
 
 #[test]

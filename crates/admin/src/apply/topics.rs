@@ -7,6 +7,7 @@ use ottla_protocol::text::counted;
 use super::plan::{Plan, SettingChange, Step};
 use super::snapshot::{Snapshot, THROTTLE_KEYS, TopicState};
 use super::wanted::{Mistake, Scope, Wanted, WantedTopic};
+use crate::internal_topics::{SCHEMAS_TOPIC, is_internal_name};
 use crate::purge::PROTECTION;
 use crate::topic_change::AddedPartitions;
 use crate::topic_settings::is_same;
@@ -35,10 +36,8 @@ pub(super) fn plan<'a>(wanted: &'a Wanted, snapshot: &'a Snapshot, plan: &mut Pl
                     settings,
                 };
                 let warnings = &mut plan.add(step, Some(&topic.origin), snapshot).warnings;
-                if name.starts_with("__") {
-                    warnings.push(
-                        "Brokers use names that begin with two underscores for internal topics.".to_owned(),
-                    );
+                if is_internal_name(name) {
+                    warnings.push("Brokers use this name for an internal topic.".to_owned());
                 }
                 let minimum = number(topic.settings.get(MIN_INSYNC).map(|(value, _)| value.as_str()));
                 if topic.replicas.is_some_and(|replicas| minimum > Some(replicas.into())) {
@@ -200,7 +199,7 @@ fn wrong_files(scope: &Scope, is_declared: bool) -> String {
 }
 
 pub(super) fn is_of_brokers(name: &str, state: &TopicState) -> bool {
-    state.is_internal || name.starts_with("__") || name == "_schemas"
+    state.is_internal || name == SCHEMAS_TOPIC
 }
 
 fn reason_to_keep(name: &str, state: &TopicState, snapshot: &Snapshot) -> Option<&'static str> {

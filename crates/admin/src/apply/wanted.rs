@@ -5,8 +5,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use ottla_client_sdk::{Acl, QuotaEntity, QuotaKey};
+use ottla_protocol::text::abridged;
 
 use crate::schemas::Source;
+
+/// A mistake may quote a value of any length.
+const TEXT_BYTES_MAX: usize = 1000;
 
 /// Where something is written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +40,8 @@ pub struct Mistake {
 
 impl Mistake {
     pub fn at(origin: &Origin, text: impl Into<String>) -> Mistake {
-        Mistake { origin: Some(origin.clone()), text: text.into(), is_denial: false }
+        let text = abridged(&text.into(), TEXT_BYTES_MAX).into_owned();
+        Mistake { origin: Some(origin.clone()), text, is_denial: false }
     }
 }
 
@@ -49,13 +54,17 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// Whatever is not mentioned here stays as it is, except in the scopes of `prune`.
+/// Whatever is not mentioned here stays as it is, except in the scopes of `prune`, and for `complete_users`.
 #[derive(Clone, Debug, Default)]
 pub struct Wanted {
     pub topics: BTreeMap<String, WantedTopic>,
     /// Topics that are neither changed nor pruned.
     pub unmanaged_topics: BTreeSet<String>,
+    /// The topics whose ACLs the files should list. Others on them are reported, but not removed.
+    pub topics_with_acls: BTreeSet<String>,
     pub users: BTreeMap<String, WantedUser>,
+    /// The users who lose the ACLs and quotas that the files do not have.
+    pub complete_users: BTreeMap<String, Origin>,
     pub acls: BTreeMap<Acl, WantedAcl>,
     pub quotas: BTreeMap<(QuotaEntity, QuotaKey), WantedQuota>,
     pub schemas: BTreeMap<String, WantedSchema>,

@@ -1,7 +1,7 @@
 //! Writes a wanted state in the format that [`super::format`] reads.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::PathBuf;
 
 use ottla_admin::apply::{Purpose, Wanted, WantedSchema};
 use ottla_admin::configs::in_unit_of;
@@ -11,6 +11,7 @@ use ottla_protocol::text::escaped;
 
 use super::files::Contents;
 use super::format::{QUOTA_KEYS, RESOURCE_KEYS};
+use super::paths::File;
 use crate::acl::OperationArg;
 use crate::quota;
 
@@ -54,7 +55,8 @@ fn section(name: &str, entries: &[String]) -> String {
 /// What one entry means when it is read. The format has no spelling for some names that a cluster accepts.
 fn read_back(name: &str, entry: &str) -> Wanted {
     let mut contents = Contents::new(Purpose::Compare);
-    contents.add_file("", Path::new(""), &section(name, &[entry.to_owned()]));
+    contents
+        .add_file(&File { path: PathBuf::new(), is_unlisted: false }, &section(name, &[entry.to_owned()]));
     contents.wanted
 }
 

@@ -1,4 +1,4 @@
-//! Finds and reads the files that describe a cluster, and collects their mistakes.
+//! Reads the files that describe a cluster, and collects their mistakes.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read as _};
@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 use ottla_admin::apply::{Mistake, Origin, Purpose, Wanted};
 use ottla_protocol::settings::typed;
 
-use super::yaml::{self, Parsed, Problem, VALUES_MAX};
+use super::paths::{File, find, is_stdin};
+use super::yaml::{self, Budget, Parsed, Problem};
 use super::{format, strimzi};
 
-/// The limits for all files together.
-const BYTES_MAX: u64 = 16 << 20;
-const FILES_MAX: usize = 50_000;
-const DIRECTORY_DEPTH_MAX: usize = 16;
+/// The limit for all files together.
+pub(super) const BYTES_MAX: u64 = 16 << 20;
 
 /// What the files say.
 pub(super) struct Contents {
@@ -25,7 +24,7 @@ pub(super) struct Contents {
     pub has_document: bool,
     /// The label `strimzi.io/cluster` of the first document that has one.
     pub strimzi_cluster: Option<(String, Origin)>,
-    values_left: usize,
+    pub budget: Budget,
 }
 
 /// The file that is being read.
@@ -55,7 +54,7 @@ impl Contents {
             purpose,
             has_document: false,
             strimzi_cluster: None,
-            values_left: VALUES_MAX,
+            budget: Budget::default(),
         }
     }
 
@@ -66,7 +65,7 @@ impl Contents {
         let mut files = Vec::new();
         for path in paths.iter().map(typed::path) {
             let before = files.len();
-            match find(&path, 0, &mut files) {
+            match find(&path, &mut files) {
                 Err(error) => contents.mistakes.push(Mistake::at(&whole(&path), error.to_string())),
                 Ok(()) if files.len() == before => {
                     contents
@@ -77,13 +76,14 @@ impl Contents {
             }
         }
         let (mut seen, mut bytes_left) = (BTreeSet::new(), BYTES_MAX);
-        files.retain(|path| seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())));
-        for path in &files {
+        files.sort_by_key(|file| file.is_unlisted);
+        files.retain(|File { path, .. }| seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())));
+        for file @ File { path, .. } in &files {
             match read_text(path, &mut bytes_left) {
-                Ok(text) => contents.add_file(&name_of(path), path.parent().unwrap_or(Path::new("")), &text),
+                Ok(text) => contents.add_file(file, &text),
                 Err(error) => contents.mistakes.push(Mistake::at(&whole(path), error.to_string())),
             }
-            if bytes_left == 0 {
+            if bytes_left == 0 || contents.budget.is_exhausted() {
                 break;
             }
         }
@@ -96,17 +96,26 @@ impl Contents {
         contents
     }
 
-    pub fn add_file(&mut self, name: &str, directory: &Path, text: &str) {
-        let source = Source { name: name.into(), directory };
-        let documents = yaml::parse(text, &mut self.values_left);
+    pub fn add_file(&mut self, File { path, is_unlisted }: &File, text: &str) {
+        let source = Source { name: name_of(path).into(), directory: path.parent().unwrap_or(Path::new("")) };
+        let documents = yaml::parse(text, &mut self.budget);
         for document in self.keep(documents, &source).unwrap_or_default() {
             let is_resource = document.get("apiVersion").or(document.get("kind")).is_some();
-            let read = if is_resource {
-                strimzi::read(&document, &source, self)
-            } else {
-                format::read(&document, &source, self)
+            let read = match (is_resource, is_unlisted) {
+                (true, true) => {
+                    let origin = source.at(document.line);
+                    self.notes.push(format!(
+                        "{origin}: this resource is ignored, since the kustomization does not list its file"
+                    ));
+                    Ok(())
+                }
+                (true, false) => strimzi::read(&document.without_empty_fields(), &source, self),
+                (false, _) => document.check().and_then(|()| format::read(&document, &source, self)),
             };
             self.keep(read, &source);
+            if self.budget.is_exhausted() {
+                break;
+            }
         }
     }
 
@@ -116,46 +125,11 @@ impl Contents {
     }
 }
 
-fn is_stdin(path: &Path) -> bool {
-    path == Path::new("-")
-}
-
 fn name_of(path: &Path) -> String {
     if is_stdin(path) { "standard input".to_owned() } else { path.display().to_string() }
 }
 
-/// Adds the file, or the YAML files below the directory. Hidden names are skipped, such as `.github` and the `..data` of a ConfigMap.
-/// So is the index of Kustomize, which often lies beside Strimzi's resources.
-fn find(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> io::Result<()> {
-    if files.len() >= FILES_MAX || depth > DIRECTORY_DEPTH_MAX {
-        return Err(io::Error::other(format!(
-            "there are more than {FILES_MAX} files, or {DIRECTORY_DEPTH_MAX} levels of directories"
-        )));
-    }
-    if is_stdin(path) || !path.is_dir() {
-        files.push(path.to_owned());
-        return Ok(());
-    }
-    let mut entries =
-        std::fs::read_dir(path)?.map(|entry| entry.map(|it| it.path())).collect::<io::Result<Vec<_>>>()?;
-    entries.sort();
-    for entry in entries
-        .iter()
-        .filter(|entry| entry.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b".")))
-        .filter(|entry| entry.file_stem().is_none_or(|stem| stem != "kustomization"))
-    {
-        if entry.is_dir()
-            || entry
-                .extension()
-                .is_some_and(|it| it.eq_ignore_ascii_case("yaml") || it.eq_ignore_ascii_case("yml"))
-        {
-            find(entry, depth + 1, files)?;
-        }
-    }
-    Ok(())
-}
-
-fn read_text(path: &Path, bytes_left: &mut u64) -> io::Result<String> {
+pub(super) fn read_text(path: &Path, bytes_left: &mut u64) -> io::Result<String> {
     let file: Box<dyn io::Read> =
         if is_stdin(path) { Box::new(io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
     let mut bytes = Vec::new();

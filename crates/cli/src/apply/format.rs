@@ -12,7 +12,7 @@ use ottla_admin::apply::{
 use ottla_admin::configs::in_unit_of;
 use ottla_admin::principals::is_pattern;
 use ottla_admin::schemas::{Reference, SchemaType, Source as SchemaSource};
-use ottla_client_sdk::{Acl, QuotaEntity, QuotaKey, QuotaName, ResourceType};
+use ottla_client_sdk::{QuotaEntity, QuotaKey, QuotaName, ResourceType};
 
 use super::files::{Contents, Source};
 use super::yaml::{Node, Parsed, Problem};
@@ -105,6 +105,9 @@ pub(super) fn read(document: &Node, source: &Source<'_>, contents: &mut Contents
             let read = check_refused_keys(entry, name)
                 .and_then(|()| entry.check_keys(what, keys))
                 .and_then(|()| read(entry, source, contents));
+            if contents.budget.is_exhausted() {
+                return read;
+            }
             contents.keep(read, source);
         }
     }
@@ -181,7 +184,6 @@ pub(super) fn topic_settings(node: Option<&Node>, what: &str) -> Parsed<BTreeMap
         }
         let items: Vec<&str> =
             field.value.one_or_more().iter().map(|item| item.text(key)).collect::<Parsed<_>>()?;
-        // Before joining them, since aliases can repeat a long text many times.
         if key.len().max(items.iter().map(|item| item.len() + 1).sum::<usize>().saturating_sub(1))
             > TEXT_BYTES_MAX
         {
@@ -233,6 +235,7 @@ fn topic(entry: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<(
         return Err(policy.problem(format!("topic {name} has both cleanupPolicy and cleanup.policy")));
     }
     let (partitions, replicas) = (entry.parsed("partitions", count)?, entry.parsed("replicas", count)?);
+    contents.wanted.topics_with_acls.insert(name.clone());
     add_topic(name, WantedTopic { partitions, replicas, settings, origin: source.at(entry.line) }, contents)
 }
 
@@ -260,6 +263,7 @@ fn user(entry: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<()
         (None, Some(file)) => {
             let read = login::read(&source.path(file.text("passwordFile")?))
                 .map_err(|error| format!("passwordFile: {error:#}"));
+            contents.budget.charge_text(read.as_ref().map_or(0, String::len), file.line)?;
             Some(password(file, read, contents.purpose)?)
         }
         (None, None) => Some(Password::Omitted),
@@ -287,12 +291,22 @@ fn password(node: &Node, read: Result<String, String>, purpose: Purpose) -> Pars
     }
 }
 
-pub(super) fn add_acls(acls: Vec<Acl>, entry: &WantedAcl, contents: &mut Contents) -> Parsed<()> {
-    let line = entry.origin.line;
-    if contents.wanted.acls.len() + acls.len() > ACLS_MAX {
+/// Adds an ACL for each operation on each resource.
+pub(super) fn add_acls(
+    who: &str,
+    (allow, deny): (&[OperationArg], &[OperationArg]),
+    patterns: &[ResourcePattern<'_>],
+    host: &str,
+    entry: &WantedAcl,
+    contents: &mut Contents,
+) -> Parsed<()> {
+    let (line, operations) = (entry.origin.line, allow.len() + deny.len());
+    if contents.wanted.acls.len() + operations * patterns.len() > ACLS_MAX {
         return Err(Problem { line, text: format!("the files have more than {ACLS_MAX} ACLs") });
     }
-    for acl in acls {
+    let bytes: usize = patterns.iter().map(|it| who.len() + it.name.len() + host.len()).sum();
+    contents.budget.charge_text(operations * bytes, line)?;
+    for acl in acl::entries(who, (allow, deny), patterns, host) {
         match contents.wanted.acls.entry(acl) {
             Entry::Occupied(first) if first.get().is_absent != entry.is_absent => {
                 return Err(Problem {
@@ -354,11 +368,8 @@ fn acls(entry: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<()
         }
     }
     let host = entry.parsed("host", acl::host)?.unwrap_or_else(|| "*".to_owned());
-    add_acls(
-        acl::entries(&who, (&allow, &deny), &patterns, &host),
-        &WantedAcl { is_absent, origin: source.at(entry.line) },
-        contents,
-    )
+    let wanted = WantedAcl { is_absent, origin: source.at(entry.line) };
+    add_acls(&who, (&allow, &deny), &patterns, &host, &wanted, contents)
 }
 
 pub(super) fn add_quota(
@@ -441,6 +452,9 @@ fn schema(entry: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<
     let (kind, text) = read.map_err(|error| {
         node.problem(format!("subject {subject}: {error:#}").replace("use --type", "add the key type with"))
     })?;
+    if entry.get("file").is_some() {
+        contents.budget.charge_text(text.len(), node.line)?;
+    }
     let references = entry.get("references").map_or(Ok(&[][..]), |node| node.list("references"))?;
     let schema = WantedSchema {
         source: SchemaSource {

@@ -171,7 +171,11 @@ pub(super) fn plan(plan: &Plan, gaps: &[Gap], out: &mut OutputWriter) -> io::Res
             planned.warnings.iter().map(String::as_str).chain(planned.is_destructive.then_some(DESTRUCTIVE));
         warnings.into_iter().try_for_each(|warning| out.line(&format!("!     {warning}")))?;
     }
-    if !plan.steps.is_empty() {
+    for acl in &plan.unlisted_acls {
+        let row = json!({"kind": "unlisted", "resource_type": "acl", "name": acl.to_string(), "acl": acl::Row::of(acl)});
+        out.done(&row, &format!("! ACL: {acl} (not in the files)"))?;
+    }
+    if !plan.steps.is_empty() || !plan.unlisted_acls.is_empty() {
         out.line("")?;
     }
     for note in &plan.notes {
@@ -186,7 +190,8 @@ pub(super) fn plan(plan: &Plan, gaps: &[Gap], out: &mut OutputWriter) -> io::Res
     }
     let [create, change, delete] = counts;
     let destructive = plan.steps.iter().filter(|step| step.is_destructive).count();
-    let sentence = match (plan.steps.is_empty(), gaps.is_empty()) {
+    let unlisted = plan.unlisted_acls.len();
+    let mut sentence = match (plan.steps.is_empty() && unlisted == 0, gaps.is_empty()) {
         (true, true) => "No differences.".to_owned(),
         (true, false) => "The plan is incomplete. No differences in what could be compared.".to_owned(),
         (false, is_complete) => {
@@ -194,7 +199,13 @@ pub(super) fn plan(plan: &Plan, gaps: &[Gap], out: &mut OutputWriter) -> io::Res
             format!("{title}: {create} to create, {change} to change, {delete} to delete.")
         }
     };
-    let row = json!({"kind": "summary", "create": create, "change": change, "delete": delete, "destructive": destructive, "is_complete": gaps.is_empty()});
+    if unlisted > 0 {
+        sentence += &format!(
+            " The files lack {} on their topics and users, which `ottla apply` does not remove: add entries, with `absent: true` to revoke them.",
+            counted(unlisted, "ACL")
+        );
+    }
+    let row = json!({"kind": "summary", "unlisted": unlisted, "create": create, "change": change, "delete": delete, "destructive": destructive, "is_complete": gaps.is_empty()});
     out.done(&row, &sentence)
 }
 

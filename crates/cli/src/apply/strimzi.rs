@@ -1,6 +1,7 @@
 //! Reads Strimzi's `KafkaTopic` and `KafkaUser`, and names what cannot be applied from them.
 
 use ottla_admin::apply::{Password, WantedAcl, WantedQuota, WantedTopic, WantedUser};
+use ottla_admin::internal_topics::is_internal_name;
 use ottla_admin::names::nearest;
 use ottla_client_sdk::{PatternType, QuotaEntity, QuotaKey, ResourceType};
 
@@ -17,11 +18,16 @@ const QUOTAS: [(&str, QuotaKey); 4] = [
     ("controllerMutationRate", QuotaKey::ControllerMutationRate),
 ];
 
-/// Reads a Kubernetes resource.
+/// Reads a Kubernetes resource without empty fields. Only those that are applied are checked.
 pub(super) fn read(document: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<()> {
-    let (kind, version) = (document.required("kind", name)?, document.required("apiVersion", name)?);
+    // If the --- between two resources is missing, the second one would be ignored.
+    if let Some(second) = document.entries("a resource")?.iter().filter(|it| &*it.key == "kind").nth(1) {
+        return Err(second.repeated());
+    }
+    let kind = document.required("kind", name)?;
     if ["List", "KafkaTopicList", "KafkaUserList"].contains(&kind.as_str()) {
         // The topics of a list that seems empty would be pruned.
+        document.check_own_keys()?;
         document.check_keys(&kind, &["apiVersion", "kind", "metadata", "items"])?;
         for item in document.get("items").map_or(Ok(&[][..]), |items| items.list("items"))? {
             let read = read(item, source, contents);
@@ -44,7 +50,8 @@ pub(super) fn read(document: &Node, source: &Source<'_>, contents: &mut Contents
             return Ok(());
         }
     };
-    if !version.starts_with(GROUP) {
+    document.check()?;
+    if !document.required("apiVersion", name)?.starts_with(GROUP) {
         return Err(document
             .problem(format!("only Strimzi's {kind} can be read, whose apiVersion begins with {GROUP}")));
     }
@@ -53,6 +60,11 @@ pub(super) fn read(document: &Node, source: &Source<'_>, contents: &mut Contents
     check_cluster(metadata, source, contents)?;
     contents.has_document = true;
     read_spec(document, metadata, source, contents)
+}
+
+/// A template writes an optional text that has no value as `""`.
+fn unless_empty<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Parsed<Option<T>> {
+    node.get(key).filter(|it| it.as_text() != Some("")).map(|it| it.parse(key, parse)).transpose()
 }
 
 fn check_cluster(metadata: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<()> {
@@ -79,15 +91,15 @@ fn topic(document: &Node, metadata: &Node, source: &Source<'_>, contents: &mut C
     let mut topic_name = None;
     if let Some(spec) = document.get("spec") {
         spec.check_keys("the spec of a KafkaTopic", &["topicName", "partitions", "replicas", "config"])?;
-        topic_name = spec.parsed("topicName", format::topic_name)?;
+        topic_name = unless_empty(spec, "topicName", format::topic_name)?;
         (topic.partitions, topic.replicas) =
             (spec.parsed("partitions", count)?, spec.parsed("replicas", count)?);
         topic.settings = format::topic_settings(spec.get("config"), "config")?;
     }
     let name = topic_name.map_or_else(|| metadata.required("name", format::topic_name), Ok)?;
     // Older versions of Strimzi create resources for the brokers' own topics, too.
-    if is_unmanaged(metadata) || name.starts_with("__") {
-        let reason = if name.starts_with("__") { "it is internal" } else { "its annotations say so" };
+    if is_unmanaged(metadata) || is_internal_name(&name) {
+        let reason = if is_internal_name(&name) { "it is internal" } else { "its annotations say so" };
         contents.notes.push(format!("{}: topic {name} is left as it is, since {reason}", topic.origin));
         contents.wanted.unmanaged_topics.insert(name);
         return Ok(());
@@ -97,13 +109,18 @@ fn topic(document: &Node, metadata: &Node, source: &Source<'_>, contents: &mut C
 
 fn user(document: &Node, metadata: &Node, source: &Source<'_>, contents: &mut Contents) -> Parsed<()> {
     let (mut user, origin) = (metadata.required("name", name)?, source.at(document.line));
+    if is_unmanaged(metadata) {
+        contents.notes.push(format!("{origin}: user {user} is left as it is, since its annotations say so"));
+        return Ok(());
+    }
+    // Strimzi manages both principals, so a user that changes its authentication keeps nothing under the other one.
+    for principal in [user.clone(), format!("CN={user}")] {
+        contents.wanted.complete_users.entry(principal).or_insert_with(|| origin.clone());
+    }
     let Some(spec) = document.get("spec") else { return Ok(()) };
     spec.check_keys("the spec of a KafkaUser", &["authentication", "authorization", "quotas", "template"])?;
     let mut unapplied = Vec::new();
-    if is_unmanaged(metadata) {
-        unapplied.push("the annotation that pauses it is ignored");
-    }
-    if let Some(authentication) = spec.get("authentication").filter(|it| !it.is_null()) {
+    if let Some(authentication) = spec.get("authentication") {
         match authentication.required("type", name)?.as_str() {
             "scram-sha-512" => {
                 format::add_user(
@@ -126,7 +143,7 @@ fn user(document: &Node, metadata: &Node, source: &Source<'_>, contents: &mut Co
     if !unapplied.is_empty() {
         contents.notes.push(format!("{origin}: user {user}: {}", unapplied.join("; ")));
     }
-    if let Some(authorization) = spec.get("authorization").filter(|it| !it.is_null()) {
+    if let Some(authorization) = spec.get("authorization") {
         authorization.check_keys("authorization", &["type", "acls"])?;
         authorization.required("type", |text| {
             (text == "simple").then_some(()).ok_or_else(|| "expected simple".to_owned())
@@ -160,7 +177,7 @@ fn acls(rule: &Node, principal: &str, source: &Source<'_>, contents: &mut Conten
             .find(|(word, _)| *word == text);
         known.map(|(_, it)| it).ok_or_else(|| "expected topic, group, transactionalId or cluster".to_owned())
     })?;
-    let pattern_type = resource.parsed("patternType", |text| match text {
+    let pattern_type = unless_empty(resource, "patternType", |text| match text {
         "literal" => Ok(PatternType::Literal),
         "prefix" => Ok(PatternType::Prefixed),
         _ => Err("expected literal or prefix".to_owned()),
@@ -180,13 +197,13 @@ fn acls(rule: &Node, principal: &str, source: &Source<'_>, contents: &mut Conten
     if operations.is_empty() {
         return Err(rule.problem("the key operations is missing"));
     }
-    let (allow, deny) = match rule.parsed("type", name)?.as_deref() {
+    let (allow, deny) = match unless_empty(rule, "type", name)?.as_deref() {
         None | Some("allow") => (&operations[..], &[][..]),
         Some("deny") => (&[][..], &operations[..]),
         Some(_) => return Err(rule.problem("type: expected allow or deny")),
     };
     acl::check_effect(principal, &[pattern]).map_err(|error| rule.problem(error.to_string()))?;
-    let host = rule.parsed("host", acl::host)?.unwrap_or_else(|| "*".to_owned());
+    let host = unless_empty(rule, "host", acl::host)?.unwrap_or_else(|| "*".to_owned());
     let entry = WantedAcl { is_absent: false, origin: source.at(rule.line) };
-    format::add_acls(acl::entries(principal, (allow, deny), &[pattern], &host), &entry, contents)
+    format::add_acls(principal, (allow, deny), &[pattern], &host, &entry, contents)
 }

@@ -1,15 +1,15 @@
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use ottla_admin::apply::{Password, Purpose, Wanted, WantedAcl};
 use ottla_client_sdk::{Acl, Operation, ResourceType};
 
 use super::files::Contents;
+use super::paths::File;
 use super::{JSON_SCHEMA, export, format};
 
 fn read(text: &str) -> Contents {
     let mut contents = Contents::new(Purpose::Compare);
-    contents.add_file("f.yaml", Path::new(""), text);
+    contents.add_file(&File { path: "f.yaml".into(), is_unlisted: false }, text);
     contents
 }
 
@@ -23,6 +23,8 @@ fn wanted(text: &str) -> Wanted {
 fn rendered(text: &str) -> String {
     export::render(&wanted(text)).text
 }
+
+const TOPIC: &str = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata: {name: t}\n";
 
 const ALL: &str = r#"topics:
   - name: shop.orders
@@ -113,6 +115,7 @@ quotas: [{user: 'CN=app', produce: 1MiB}]";
 
 #[test]
 fn mistakes_have_their_lines_and_never_show_a_password() {
+    let long = "k".repeat(30_000);
     let bomb: String =
         (1..9).map(|n| format!("x-{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(9))).collect();
     for (text, expected) in [
@@ -149,12 +152,73 @@ fn mistakes_have_their_lines_and_never_show_a_password() {
             "1: unknown kind KafkaTopics: did you mean KafkaTopic?",
         ),
         (&format!("x-0: &a0 a\n{bomb}"), "the files have more than 1000000 values"),
+        (&format!("x-0: &a0 {long}\n{bomb}"), "the files have more than 64 MiB of text"),
+        (&format!("topics: [{{name: {long}}}]"), "kk ... kk"),
+        (&format!("acls: [{{user: {long}, allow: read, topic: [{}]}}]", "t,".repeat(3000)), "64 MiB of text"),
+        (
+            &format!("acls: [{{user: u, allow: [read, write], topic: [{}]}}]", "t,".repeat(100_001)),
+            "more than 200000 ACLs",
+        ),
+        (&format!("topics: {}{}", "[".repeat(40), "]".repeat(40)), "1: values are nested more than 32"),
+        ("topics: [{name: !secret a}]", "1: YAML tags are not supported"),
+        ("kind: Service\napiVersion: v1\nkind: KafkaTopic", "3: the key kind occurs twice"),
+        (&format!("{TOPIC}spec: {{partitions: 1, partitions: 2}}"), "4: the key partitions occurs twice"),
+        (
+            &format!("{TOPIC}spec: {{config: {{cleanup.policy: delete,compact}}}}"),
+            "4: the setting compact has no value",
+        ),
     ] {
         let said = Vec::from_iter(read(text).mistakes.iter().map(ToString::to_string));
         assert!(
             said.len() == 1 && said[0].contains(expected) && !said[0].contains("hush"),
             "{text}: {said:?}"
         );
+    }
+}
+
+#[test]
+fn only_the_resources_that_are_applied_are_checked_and_empty_fields_are_absent() {
+    let deep = format!("{}{}", "[".repeat(100), "]".repeat(100));
+    let other = format!("kind: Service\nmetadata: {{a: 1, a: 2, {{{{b}}}}: !c d}}\nspec: {deep}\nspec: 1\n");
+    let empty = "spec: {topicName: '', partitions: , replicas: ~, config: {retention.ms: }}\nstatus: {}";
+    assert_eq!(rendered(&format!("{other}---\n{TOPIC}{empty}")), "topics:\n  - name: t\n");
+    let user = TOPIC.replace("Topic", "User")
+        + "spec: {authentication: {}, authorization: , quotas: {producerByteRate: }}";
+    assert_eq!(Vec::from_iter(wanted(&user).complete_users.into_keys()), ["CN=t", "t"]);
+    let paused = user.replace("name: t", "name: t, annotations: {strimzi.io/pause-reconciliation: 'true'}");
+    assert!(wanted(&paused).complete_users.is_empty());
+}
+
+#[test]
+fn a_heartbeat_topic_is_not_internal() {
+    let is_applied = |name| wanted(&format!("{TOPIC}spec: {{topicName: {name}}}")).topics.contains_key(name);
+    assert_eq!(["__debezium-heartbeat.shop", "__consumer_offsets"].map(is_applied), [true, false]);
+}
+
+#[test]
+fn a_kustomization_may_only_list_its_own_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+    write("listed.json", TOPIC);
+    write("unlisted.yaml", &TOPIC.replace("name: t", "name: old"));
+    write("ours.yaml", "topics: [{name: ours}]");
+    for path in [directory.path().to_owned(), directory.path().join("kustomization.yaml")] {
+        let read = |text: &str| {
+            write("kustomization.yaml", text);
+            Contents::read(std::slice::from_ref(&path), Purpose::Compare)
+        };
+        let contents = read("kind: Kustomization\nresources: [./listed.json]\npatches: []");
+        assert_eq!(contents.mistakes, []);
+        assert_eq!(Vec::from_iter(contents.wanted.topics.into_keys()), ["ours", "t"]);
+        assert!(contents.notes[0].contains("unlisted.yaml:1: this resource is ignored"));
+        for text in [
+            "patches: [{path: unlisted.yaml}]",
+            "namePrefix: a-",
+            "resources: [..]",
+            "resources: [example.com/a]",
+        ] {
+            assert!(read(text).mistakes[0].text.contains("kubectl kustomize"), "{text}");
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Reads YAML into a tree that knows the line of each value.
 //!
 //! Every scalar stays text, so that `no`, `0.50` and `010` mean what they say. Errors never quote the file, which may hold a password by
-//! mistake.
+//! mistake. Only a syntax error concerns the whole file: [`Node::check`] reports other flaws, for the documents that are applied.
 
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
@@ -9,9 +9,10 @@ use std::rc::Rc;
 use granit_parser::{Event, Parser, ScalarStyle};
 use ottla_admin::names::nearest;
 
-/// The most values of all files together. An alias counts as much as what it stands for.
-pub(super) const VALUES_MAX: usize = 1_000_000;
+const VALUES_MAX: usize = 1_000_000;
+const TEXT_BYTES_MAX: usize = 64 << 20;
 const DEPTH_MAX: usize = 32;
+const TOO_DEEP: &str = "values are nested more than 32 levels deep";
 /// The key whose mappings are merged into the one that has it.
 const MERGE_KEY: &str = "<<";
 
@@ -24,6 +25,38 @@ pub(super) struct Problem {
 
 pub(super) type Parsed<T> = Result<T, Problem>;
 
+/// What all files together stand for. An alias counts as much as its anchor's value.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Budget {
+    values: usize,
+    text_bytes: usize,
+}
+
+impl Budget {
+    /// For text that an entry copies, or reads from another file.
+    pub fn charge_text(&mut self, text_bytes: usize, line: usize) -> Parsed<()> {
+        self.charge(Budget { values: 0, text_bytes }, line)
+    }
+
+    fn charge(&mut self, weight: Budget, line: usize) -> Parsed<()> {
+        self.values += weight.values;
+        self.text_bytes = self.text_bytes.saturating_add(weight.text_bytes);
+        let limit = match self.values > VALUES_MAX {
+            _ if !self.is_exhausted() => return Ok(()),
+            true => format!("{VALUES_MAX} values"),
+            false => format!("{} MiB of text", TEXT_BYTES_MAX >> 20),
+        };
+        Err(Problem {
+            line,
+            text: format!("the files have more than {limit}, including what aliases and entries repeat"),
+        })
+    }
+
+    pub fn is_exhausted(&self) -> bool {
+        self.values > VALUES_MAX || self.text_bytes > TEXT_BYTES_MAX
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub line: usize,
@@ -35,7 +68,10 @@ enum Value {
     Null,
     Text(Rc<str>),
     List(Rc<[Node]>),
+    /// A key may occur twice.
     Map(Rc<[Field]>),
+    /// Valid YAML that cannot be read, with the reason.
+    Unreadable(&'static str),
 }
 
 #[derive(Clone, Debug)]
@@ -52,62 +88,66 @@ struct Open {
     is_map: bool,
     anchor: usize,
     /// The budget before it began.
-    budget: usize,
+    budget: Budget,
+    /// Why it cannot be read.
+    flaw: Option<&'static str>,
     items: Vec<Node>,
 }
 
-/// The documents of a file that are not empty. `budget` is what is left of [`VALUES_MAX`].
-pub(super) fn parse(text: &str, budget: &mut usize) -> Parsed<Vec<Node>> {
+/// The documents of a file that are not empty.
+pub(super) fn parse(text: &str, budget: &mut Budget) -> Parsed<Vec<Node>> {
     let (mut documents, mut open) = (Vec::new(), Vec::<Open>::new());
-    let mut anchors: HashMap<usize, (Node, usize)> = HashMap::new();
+    let mut anchors: HashMap<usize, (Node, Budget)> = HashMap::new();
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| syntax_error(error.marker().line(), &error.info()))?;
-        let line = span.start.line();
-        let problem = |text: String| Problem { line, text };
-        if event.tag().is_some_and(|tag| !tag.is_yaml_core_schema()) {
-            return Err(problem("YAML tags are not supported: quote a value that begins with !".to_owned()));
-        }
-        let (node, anchor, weight) = match event {
+        let (line, before) = (span.start.line(), *budget);
+        let flaw = (event.tag().is_some_and(|tag| !tag.is_yaml_core_schema()))
+            .then_some("YAML tags are not supported: quote a value that begins with !");
+        let (node, anchor, before) = match event {
             Event::Scalar { value, style, anchor_id, .. } => {
+                budget.charge(Budget { values: 1, text_bytes: value.len() }, line)?;
                 let is_null = matches!(style, ScalarStyle::Plain { .. })
                     && ["", "~", "null", "Null", "NULL"].contains(&&*value);
-                (
-                    Node { line, value: if is_null { Value::Null } else { Value::Text(value.into()) } },
-                    anchor_id,
-                    1,
-                )
+                let value = if is_null { Value::Null } else { Value::Text(value.into()) };
+                (Node { line, value: flaw.map_or(value, Value::Unreadable) }, anchor_id, before)
             }
             Event::Alias { anchor_id, .. } => {
                 let (node, weight) = anchors
                     .get(&anchor_id)
-                    .cloned()
-                    .ok_or_else(|| problem("an alias refers to itself".to_owned()))?;
-                (Node { line, ..node }, 0, weight)
+                    .ok_or_else(|| Problem { line, text: "an alias refers to itself".to_owned() })?;
+                budget.charge(*weight, line)?;
+                let is_too_deep = open.len() + node.depth() > DEPTH_MAX;
+                (
+                    Node {
+                        line,
+                        value: if is_too_deep { Value::Unreadable(TOO_DEEP) } else { node.value.clone() },
+                    },
+                    0,
+                    before,
+                )
             }
             Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
-                if open.len() == DEPTH_MAX {
-                    return Err(problem(format!("values are nested more than {DEPTH_MAX} levels deep")));
-                }
+                budget.charge(Budget { values: 1, text_bytes: 0 }, line)?;
                 let is_map = matches!(event, Event::MappingStart { .. });
-                open.push(Open { line, is_map, anchor: anchor_id, budget: *budget, items: Vec::new() });
+                let flaw = flaw.or((open.len() >= DEPTH_MAX).then_some(TOO_DEEP));
+                open.push(Open { line, is_map, anchor: anchor_id, budget: before, flaw, items: Vec::new() });
                 continue;
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
-                let Open { line, is_map, anchor, budget: before, items } =
+                let Open { line, is_map, anchor, budget: before, flaw, items } =
                     open.pop().expect("the parser pairs its events");
-                let value =
-                    if is_map { Value::Map(fields_of(items)?.into()) } else { Value::List(items.into()) };
-                // It is charged again below, as a whole.
-                let weight = before - std::mem::replace(budget, before) + 1;
-                (Node { line, value }, anchor, weight)
+                let value = match flaw {
+                    Some(flaw) => Value::Unreadable(flaw),
+                    None if is_map => Value::Map(fields_of(items).into()),
+                    None => Value::List(items.into()),
+                };
+                (Node { line, value }, anchor, before)
             }
             _ => continue,
         };
-        *budget = budget
-            .checked_sub(weight)
-            .ok_or_else(|| problem(format!("the files have more than {VALUES_MAX} values")))?;
         if anchor != 0 {
-            anchors.insert(anchor, (node.clone(), weight));
+            let (values, text_bytes) = (budget.values - before.values, budget.text_bytes - before.text_bytes);
+            anchors.insert(anchor, (node.clone(), Budget { values, text_bytes }));
         }
         match open.last_mut() {
             Some(parent) => parent.items.push(node),
@@ -127,29 +167,76 @@ fn syntax_error(line: usize, info: &str) -> Problem {
 }
 
 /// `items` are keys and values in turn.
-fn fields_of(items: Vec<Node>) -> Parsed<Vec<Field>> {
+fn fields_of(items: Vec<Node>) -> Vec<Field> {
     let (mut fields, mut merged, mut keys) = (Vec::new(), Vec::new(), BTreeSet::new());
     let mut items = items.into_iter();
-    while let (Some(key), Some(value)) = (items.next(), items.next()) {
-        let Value::Text(text) = &key.value else {
-            return Err(key.problem("a key must be text; is this a template that has not been rendered?"));
+    while let (Some(Node { line, value: key }), Some(value)) = (items.next(), items.next()) {
+        let unreadable =
+            |flaw| Field { key: "".into(), line, value: Node { line, value: Value::Unreadable(flaw) } };
+        let Value::Text(key) = key else {
+            fields.push(unreadable("a key must be text; is this a template that has not been rendered?"));
+            continue;
         };
-        if !keys.insert(text.clone()) {
-            return Err(key.problem(format!("the key {text} occurs twice")));
-        }
-        if &**text == MERGE_KEY {
+        if !keys.insert(key.clone()) && &*key == MERGE_KEY {
+            fields.push(unreadable("the key << occurs twice"));
+        } else if &*key == MERGE_KEY {
             for source in value.one_or_more() {
-                merged.extend(source.entries(MERGE_KEY)?.iter().cloned());
+                match source.entries(MERGE_KEY) {
+                    Ok(entries) if source.check_own_keys().is_ok() => merged.extend(entries.iter().cloned()),
+                    _ => fields.push(unreadable("<< must be a mapping, in which no key occurs twice")),
+                }
             }
         } else {
-            fields.push(Field { key: text.clone(), line: key.line, value });
+            fields.push(Field { key, line, value });
         }
     }
     fields.extend(merged.into_iter().filter(|field| keys.insert(field.key.clone())));
-    Ok(fields)
+    fields
 }
 
 impl Node {
+    fn children(&self) -> impl Iterator<Item = &Node> {
+        let items = if let Value::List(items) = &self.value { &items[..] } else { &[] };
+        let fields = if let Value::Map(fields) = &self.value { &fields[..] } else { &[] };
+        items.iter().chain(fields.iter().map(|field| &field.value))
+    }
+
+    fn depth(&self) -> usize {
+        self.children().map(|child| child.depth() + 1).max().unwrap_or(0)
+    }
+
+    /// Fails if any key within this value occurs twice, or any part of it cannot be read.
+    pub fn check(&self) -> Parsed<()> {
+        if let Value::Unreadable(flaw) = self.value {
+            return Err(self.problem(flaw));
+        }
+        self.children().try_for_each(Node::check)?;
+        self.check_own_keys()
+    }
+
+    pub fn check_own_keys(&self) -> Parsed<()> {
+        let Value::Map(fields) = &self.value else { return Ok(()) };
+        let mut keys = BTreeSet::new();
+        fields.iter().find(|field| !keys.insert(&field.key)).map_or(Ok(()), |field| Err(field.repeated()))
+    }
+
+    /// Kubernetes treats a field as absent if it is null, or a mapping without fields.
+    pub fn without_empty_fields(&self) -> Node {
+        let value = match &self.value {
+            Value::List(items) => Value::List(items.iter().map(Node::without_empty_fields).collect()),
+            Value::Map(fields) => {
+                let fields =
+                    fields.iter().map(|it| Field { value: it.value.without_empty_fields(), ..it.clone() });
+                // In `{cleanup.policy: delete,compact}`, a value has become a key, which is reported later.
+                let is_kept = |it: &Field| !it.value.is_null() || ["compact", "delete"].contains(&&*it.key);
+                let fields: Rc<[Field]> = fields.filter(is_kept).collect();
+                if fields.is_empty() { Value::Null } else { Value::Map(fields) }
+            }
+            other => other.clone(),
+        };
+        Node { line: self.line, value }
+    }
+
     pub fn problem(&self, text: impl Into<String>) -> Problem {
         Problem { line: self.line, text: text.into() }
     }
@@ -172,7 +259,7 @@ impl Node {
         match &self.value {
             Value::Null => Ok(&[]),
             Value::List(items) => Ok(items),
-            Value::Text(_) | Value::Map(_) => {
+            Value::Text(_) | Value::Map(_) | Value::Unreadable(_) => {
                 Err(self.problem(format!("{what} must be a list, with a - before each entry")))
             }
         }
@@ -187,7 +274,7 @@ impl Node {
         match &self.value {
             Value::Null => Ok(&[]),
             Value::Map(fields) => Ok(fields),
-            Value::Text(_) | Value::List(_) => {
+            Value::Text(_) | Value::List(_) | Value::Unreadable(_) => {
                 Err(self.problem(format!("{what} must be a mapping, written as `key: value`")))
             }
         }
@@ -225,6 +312,10 @@ impl Node {
 }
 
 impl Field {
+    pub fn repeated(&self) -> Problem {
+        Problem { line: self.line, text: format!("the key {} occurs twice", self.key) }
+    }
+
     pub fn check_key(&self, what: &str, known: &[&str]) -> Parsed<()> {
         if known.contains(&&*self.key) {
             return Ok(());

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
+use ottla_admin::internal_topics::{SCHEMAS_TOPIC, is_internal, is_internal_name};
 use ottla_admin::key_placement::KeyPlacement;
 use ottla_admin::lookups::PATIENCE;
 use ottla_client_sdk::{Admin, Client, Error, ErrorCode, Topic};
 
 use super::current_values::CurrentValues;
 use crate::failure::NotFound;
-use crate::patterns;
 use crate::produce::TopicSettings;
 
 /// Maximum number of topic names that are looked up for headers.
@@ -44,10 +44,9 @@ impl Topics {
     pub async fn require(&mut self, name: &str) -> Result<Topic> {
         let refusal =
             || format!("topic {name} is internal, and replay does not read or write internal topics");
-        // Brokers report the schema registry's topic as an ordinary one.
-        ensure!(!name.starts_with("__") && name != "_schemas", refusal());
+        ensure!(!is_internal_name(name) && name != SCHEMAS_TOPIC, refusal());
         let topic = self.admin.describe_topic(name).await?;
-        ensure!(!patterns::is_internal(&topic), refusal());
+        ensure!(!is_internal(&topic), refusal());
         self.known.insert(name.to_owned(), Ok(topic.clone()));
         Ok(topic)
     }

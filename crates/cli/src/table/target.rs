@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use ottla_admin::internal_topics::{SCHEMAS_TOPIC, is_internal};
 use ottla_client_sdk::Topic;
 use ottla_protocol::settings::typed;
 use ottla_table::{CatalogAuth, Listing, RestOptions, Selection, Tables, Warehouse, default_group, sql_name};
@@ -13,7 +14,7 @@ use ottla_table::{CatalogAuth, Listing, RestOptions, Selection, Tables, Warehous
 use crate::failure::{NOT_FOUND, UNHEALTHY};
 use crate::login;
 use crate::output::remark;
-use crate::patterns::{Patterns, is_internal};
+use crate::patterns::Patterns;
 use crate::session::Session;
 use crate::settings::read_text;
 use crate::settings::variable;
@@ -118,7 +119,7 @@ impl TargetArgs {
             (patterns("TOPIC", &self.topics)?, patterns("--exclude-topic", &self.exclude_topic)?);
         let names = self.topics.clone();
         let includes = Box::new(move |topic: &Topic| {
-            let must_be_named = is_internal(topic) || topic.name.as_str() == "_schemas";
+            let must_be_named = is_internal(topic) || topic.name.as_str() == SCHEMAS_TOPIC;
             let is_eligible = !must_be_named || names.iter().any(|name| name == topic.name.as_str());
             is_eligible && wanted.matches(&topic.name) && !excluded.matches(&topic.name)
         });

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use ottla_admin::hidden_topics;
+use ottla_admin::internal_topics::is_internal_name;
 use ottla_client_sdk::internals::{CollectMap as _, avoid_cluster_denials};
 use ottla_client_sdk::{
     self as sdk, AclFilter, Admin, Client, ConfigEntry, ErrorCode, Operation, QuotaEntity, Resource,
@@ -21,17 +22,6 @@ use crate::model::{Catalog, Security, Standing, Topic};
 use crate::options::{ABSENT_NAME, Selection};
 use crate::report::{Lack, Note};
 
-/// Brokers do not mark all of these as internal. Other names that begin with `__` are those of applications.
-pub(super) const BROKERS_TOPICS: [&str; 6] = [
-    "__consumer_offsets",
-    "__transaction_state",
-    "__share_group_state",
-    "__cluster_metadata",
-    "__ottla_audit",
-    "__remote_log_metadata",
-];
-/// Amazon MSK writes to these for its own monitoring, so that a source with them would never be idle.
-const MSK_TOPICS: [&str; 2] = ["__amazon_msk_canary", "__amazon_msk_canary_state"];
 /// Kafka has delegation tokens only with one of these.
 const TOKEN_KEYS: [&str; 2] = ["delegation.token.secret.key", "delegation.token.master.key"];
 /// The subject of the note that the ACLs could not be read. Backups store it, so it must not change.
@@ -166,7 +156,7 @@ pub(super) fn origin(cluster_id: &str, topic: &sdk::Topic) -> String {
 }
 
 pub(super) fn is_selected(name: &str, selection: &Selection) -> bool {
-    !BROKERS_TOPICS.contains(&name) && !MSK_TOPICS.contains(&name) && selection.has_topic(name)
+    !is_internal_name(name) && selection.has_topic(name)
 }
 
 /// Each of these topics with its settings; `None` if it was deleted meanwhile.

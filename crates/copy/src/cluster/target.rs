@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ottla_admin::internal_topics::is_internal;
 use ottla_client_sdk::internals::{Attempts, CollectMap as _};
 use ottla_client_sdk::{Client, ErrorCode, Operation, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
@@ -14,7 +15,6 @@ use tokio::time::sleep;
 
 use super::append::Appender;
 use super::brokers::{Brokers, KnownTopic, Log, Side};
-use super::catalog::BROKERS_TOPICS;
 use super::copies::{self, Action, is_opened};
 use crate::decisions::CopiedTopic;
 use crate::error::Error;
@@ -237,9 +237,7 @@ impl Target {
         let mut attempts = Attempts::new("topics", self.brokers.limits.call_max);
         loop {
             let mut topics = self.brokers.list().await?;
-            topics.retain(|it| {
-                !it.is_internal && !BROKERS_TOPICS.contains(&it.name.as_str()) && is_wanted(&it.name)
-            });
+            topics.retain(|it| !is_internal(it) && is_wanted(&it.name));
             let wanted = topics
                 .iter()
                 .map(|it| (it.name.as_str(), WantedCopy { topic_id: it.id, ..Default::default() }));

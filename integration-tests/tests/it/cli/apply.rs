@@ -128,6 +128,38 @@ fn a_plan_that_the_cluster_refuses_or_that_loses_records_changes_nothing() {
 }
 
 #[test]
+fn a_plan_beyond_the_limit_of_partitions_changes_nothing() {
+    let broker =
+        BrokerOptions::default().set("ottla.partitions.max", "15000").set("num.partitions", "6000").start();
+    let project = Project::new(broker.bootstrap());
+    project.run("topic create a b --partitions 1", 0);
+    for topics in [
+        "{name: c}, {name: d}, {name: e}",
+        "{name: a, partitions: 9000}, {name: b, partitions: 9000}",
+        "{name: a, partitions: 9500}, {name: c}",
+    ] {
+        let said = project.run_with("apply - --yes", &format!("topics: [{topics}]"), 2);
+        assert!(said.contains("the plan adds") && said.contains("at most 15000 partitions"), "{said}");
+    }
+    project.run_with("diff -", "topics: [{name: c}, {name: d}]", 1);
+    project.run_with("diff - --prune *", "topics: [{name: a, partitions: 1}, {name: b, partitions: 1}]", 0);
+}
+
+#[test]
+fn a_permission_that_the_files_lack_is_reported_or_for_a_kafka_user_revoked() {
+    let (broker, _) = secured_broker();
+    let project = Project::new(broker.bootstrap());
+    project.write("topics.yaml", "topics: [{name: pay}]");
+    project.run("apply DIR --yes", 0);
+    project.run("acl add bob --allow read --topic pa*", 0);
+    assert!(project.run("diff DIR", 1).contains("! ACL: User:bob may READ"));
+    assert!(project.run("apply DIR --yes", 0).contains("The files lack 1 ACL"));
+    project.write("bob.yaml", "{apiVersion: kafka.strimzi.io/v1, kind: KafkaUser, metadata: {name: bob}}");
+    assert!(project.run("apply DIR --yes", 0).contains("deleted ACL: User:bob may READ"));
+    assert_eq!(project.run("diff DIR", 0), "No differences.\n");
+}
+
+#[test]
 fn a_changed_password_is_noticed_and_a_limited_user_gets_an_incomplete_plan() {
     let (broker, secured) = secured_broker();
     let mut project = Project::new(broker.bootstrap());
