@@ -382,7 +382,8 @@ pub fn programs() -> PathBuf {
 
 fn profile_directory() -> PathBuf {
     let own = std::env::current_exe().expect("own path");
-    own.ancestors().nth(2).expect("target/PROFILE/deps/NAME").to_owned()
+    let inner = own.ancestors().find(|it| it.ends_with("build") || it.ends_with("examples"));
+    inner.and_then(|it| it.parent()).expect("cargo builds in target/PROFILE/build").to_owned()
 }
 
 /// The directory of the last release's programs.

@@ -322,7 +322,7 @@ impl Page {
             }
             Item::Impl(item) => {
                 let Some(entry) = type_name(&item.self_ty).and_then(|name| self.entry(&name)) else { return };
-                if let Some((_, name, _)) = &item.trait_ {
+                if let Some((name, _)) = &item.trait_ {
                     entry.lines.push(format!("impl {}", code(text, name.span(), name.span())));
                     return;
                 }

@@ -80,7 +80,7 @@ pub(crate) fn time_at(text: &str, now_ms: i64) -> Result<Option<i64>, String> {
         Some(time.as_millisecond())
     } else if let (10, Ok(date)) = (text.len(), text.parse::<Date>()) {
         // A longer text would parse too, and lose its time of day.
-        date.to_zoned(TimeZone::UTC).ok().map(|midnight| midnight.timestamp().as_millisecond())
+        date.to_zoned_datetime(TimeZone::UTC).ok().map(|midnight| midnight.timestamp().as_millisecond())
     } else if let (11.., Ok(time)) = (text.len(), text.parse::<DateTime>()) {
         return Err(format!("{text:?} has no time zone: use {time}Z for UTC, or for example {time}+01:00"));
     } else if let Some(age) = text.strip_prefix('-').filter(|age| parse_duration(age).is_ok()) {

@@ -10,7 +10,7 @@ pub(crate) use ottla_cluster::timeouts::{
 /// session. Grows with `queued.max.request.bytes`.
 pub const FETCH_SESSIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// How much of a cgroup's memory limit the budgets may take. The rest is for metadata, partitions, producers, connections and the page cache.
+/// How much of a cgroup's memory limit the budgets may take. The rest is for metadata, partitions, connections and the page cache.
 pub(crate) const BUDGETS_MEMORY_PERCENT: u64 = 75;
 
 /// No budget shrinks below this much of its default. That leaves room for the registry's longest list, and for one client to have two classic
@@ -61,6 +61,13 @@ pub const IMPLICIT_LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Memory for what is observed of open connections. Closed ones have a part of that in addition.
 pub const OBSERVATIONS_BYTES_MAX: usize = 16 << 20;
+
+/// Memory for the states of idempotent producers in all partitions, and what one of them takes.
+pub(crate) const PRODUCERS_BYTES_MAX: usize = 400_000_000;
+pub(crate) const PRODUCER_BYTES: usize = 200;
+
+/// Memory for the records that the console's pages read.
+pub const CONSOLE_BYTES_MAX: usize = 512 << 20;
 
 /// Memory of all share sessions.
 pub const SHARE_SESSIONS_BYTES_MAX: usize = 32 << 20;

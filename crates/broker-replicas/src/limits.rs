@@ -35,9 +35,6 @@ pub(crate) const UNCLEANABLE_BACKOFFS: u32 = 240;
 /// four minutes by default. Each attempt may fill the disk in vain.
 pub(crate) const NO_ROOM_BACKOFFS_MAX: u32 = 16;
 
-/// Idempotent producers remembered by all partitions together, which take 200 MB. Twice as many are kept if they have written recently.
-pub(crate) const PRODUCERS_MAX: usize = 1_000_000;
-
 /// How long one of these is kept without being used.
 pub(crate) const TIERED_FILE_IDLE_MAX: Duration = Duration::from_secs(60);
 

@@ -47,6 +47,8 @@ pub struct ClientOptions {
     unknown_topic_max: Duration,
     metadata_age_max: Duration,
     pub(crate) rack: Option<Str>,
+    /// The most memory that the records of a fetched batch may take.
+    pub(crate) batch_bytes_max: usize,
 }
 
 impl ClientOptions {
@@ -280,6 +282,7 @@ impl Client {
             unknown_topic_max: Duration::from_secs(5),
             metadata_age_max: Duration::from_secs(300),
             rack: None,
+            batch_bytes_max: usize::MAX,
         };
         options.bootstrap(bootstrap)
     }
@@ -418,6 +421,10 @@ impl Client {
 
     pub(crate) fn login_name(&self) -> Option<&str> {
         self.shared.options.connection.login.as_ref().map(|login| login.user.as_str())
+    }
+
+    pub(crate) fn batch_bytes_max(&self) -> usize {
+        self.shared.options.batch_bytes_max
     }
 
     pub(crate) fn call_max(&self) -> Duration {

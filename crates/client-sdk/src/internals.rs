@@ -184,6 +184,18 @@ pub async fn commit_with_offsets(
     transaction.commit_with_offsets(group, offsets).await
 }
 
+/// Lets consumers and single fetches refuse a batch whose records would take more memory than this.
+pub fn with_batch_bytes_max(mut options: crate::ClientOptions, bytes: usize) -> crate::ClientOptions {
+    options.batch_bytes_max = bytes;
+    options
+}
+
+/// See [`with_batch_bytes_max`].
+#[must_use]
+pub fn batch_bytes_max(client: &Client) -> usize {
+    client.batch_bytes_max()
+}
+
 /// Prevents a producer from creating missing topics.
 pub fn without_topic_creation(mut options: ProducerOptions) -> ProducerOptions {
     options.creates_topics = false;

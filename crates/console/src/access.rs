@@ -7,7 +7,7 @@ mod users;
 
 use axum::Router;
 use axum::routing::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::audit::{SETTING, TOPIC};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_client_sdk::{ConfigEntry, Operation, Resource};
@@ -84,7 +84,7 @@ async fn list_events(visit: Visit) -> Result<Page, Failure> {
 }
 
 /// A form that folds open.
-fn panel(visit: &Visit, title: &str, path: &str, fields: Markup, button: &str) -> Markup {
+fn panel(visit: &Visit, title: &str, path: &str, fields: Html, button: &str) -> Html {
     html! {
         @if !visit.read_only {
             details.panel open[visit.is_refused(path)] {
@@ -96,7 +96,7 @@ fn panel(visit: &Visit, title: &str, path: &str, fields: Markup, button: &str) -
 }
 
 /// The last cell of a row. `fields` identify what is deleted.
-fn delete_cell(visit: &Visit, path: &str, question: &str, fields: &[(&str, &str)]) -> Markup {
+fn delete_cell(visit: &Visit, path: &str, question: &str, fields: &[(&str, &str)]) -> Html {
     let content = html! {
         @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
         button.small.danger title=(question) { "Delete" }
@@ -104,7 +104,7 @@ fn delete_cell(visit: &Visit, path: &str, question: &str, fields: &[(&str, &str)
     html! { td.num.row-action { (visit.post_confirmed(path, question, content)) } }
 }
 
-fn text_field(typed: &Fields, label: &str, name: &str, placeholder: &str, is_required: bool) -> Markup {
+fn text_field(typed: &Fields, label: &str, name: &str, placeholder: &str, is_required: bool) -> Html {
     let input = html! { input type="text" name=(name) value=(typed.text(name)) placeholder=(placeholder) required[is_required] autocomplete="off"; };
     page::field(label, "", input)
 }
@@ -114,7 +114,7 @@ fn select_field(
     label: &str,
     name: &str,
     options: &mut dyn Iterator<Item = &'static str>,
-) -> Markup {
+) -> Html {
     let options =
         html! { @for option in options { option selected[option == typed.text(name)] { (option) } } };
     page::field(label, "", html! { select name=(name) { (options) } })

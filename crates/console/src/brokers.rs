@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use axum::Router;
 use axum::routing::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::brokers::{self, Load};
 use ottla_admin::lookups::PATIENCE;
 use ottla_admin::omissions;
@@ -34,12 +34,12 @@ async fn list(visit: Visit) -> Result<Page, Failure> {
 }
 
 /// The log directories of all brokers, or the notice of the error.
-pub(crate) async fn directories(admin: &Admin) -> Result<Vec<LogDirectory>, Markup> {
+pub(crate) async fn directories(admin: &Admin) -> Result<Vec<LogDirectory>, Html> {
     match timeout(PATIENCE, admin.describe_log_directories()).await {
         Ok(described) => described.map_err(|error| page::error(&error)),
         Err(_elapsed) => {
             omissions::report("log sizes are unknown, because a broker did not respond in time");
-            Err(Markup::default())
+            Err(Html::default())
         }
     }
 }
@@ -55,7 +55,7 @@ pub(crate) struct Brokers {
 }
 
 impl Brokers {
-    async fn look_up(visit: &Visit) -> Result<(Brokers, Result<Vec<LogDirectory>, Markup>), Error> {
+    async fn look_up(visit: &Visit) -> Result<(Brokers, Result<Vec<LogDirectory>, Html>), Error> {
         let (any, state) = (visit.admin(), visit.cluster_state().await);
         let admin = state.metadata_source(&any);
         let cluster = admin.describe_cluster().await?;
@@ -88,7 +88,7 @@ impl Brokers {
         self.loads.get(&id).copied().unwrap_or_default()
     }
 
-    fn state(&self, id: i32) -> Markup {
+    fn state(&self, id: i32) -> Html {
         html! {
             @if self.is_online(id) { (page::badge(Tone::Ok, "online")) }
             @else if self.silent.contains(&id) { (page::badge(Tone::Bad, "not responding")) }
@@ -102,7 +102,7 @@ impl Brokers {
     }
 
     /// A notice for each degraded broker, or only for this one.
-    fn degradations(&self, only: Option<i32>) -> Markup {
+    fn degradations(&self, only: Option<i32>) -> Html {
         let shown = self.conditions.iter().filter(|it| only.is_none_or(|id| id == it.broker));
         html! {
             @for text in shown.filter_map(brokers::degradation_text) {
@@ -111,7 +111,7 @@ impl Brokers {
         }
     }
 
-    pub fn table(&self, visit: &Visit) -> Markup {
+    pub fn table(&self, visit: &Visit) -> Html {
         let headers = ["Broker", "State", "Address", "Rack", "#Replicas", "#Leaders", "#Size"];
         let table = Table::named(visit, "brokers", headers).minor(&headers[2..6]);
         let mut all: Vec<_> = self.all().map(|broker| (broker, self.load(broker.id))).collect();

@@ -1,6 +1,6 @@
 //! Line charts as SVG. Labels are placed in percent and only the lines are stretched, so that text keeps its size at any width.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::units::{bytes_text, compact_text, count_text, duration_text};
 
 use crate::{format, page};
@@ -59,11 +59,11 @@ impl Unit {
     }
 }
 
-pub(crate) fn card(title: &str, unit: Unit, series: &[Series]) -> Markup {
+pub(crate) fn card(title: &str, unit: Unit, series: &[Series]) -> Html {
     page::card(title, lines(title, unit, series))
 }
 
-fn lines(label: &str, unit: Unit, series: &[Series]) -> Markup {
+fn lines(label: &str, unit: Unit, series: &[Series]) -> Html {
     let series = &series[..series.len().min(SERIES_MAX)];
     let points = || series.iter().flat_map(|series| &series.points);
     let first = points().map(|point| point.0).min().unwrap_or(0);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::activity::{self, Activity, ClientActivity};
 use ottla_admin::history::{ClientName, HOUR, History, Kind, Measure, Query, Subject};
 use ottla_admin::refusals;
@@ -63,7 +63,7 @@ async fn list(visit: Visit) -> Page {
     Page::new(Section::Clients, "Clients", body).subtitle(subtitle).refresh(REFRESH_SECONDS)
 }
 
-fn table(visit: &Visit, Activity { mut rows, coverage }: Activity<ClientActivity>) -> Markup {
+fn table(visit: &Visit, Activity { mut rows, coverage }: Activity<ClientActivity>) -> Html {
     let bytes = |one: &ClientActivity| one.bytes_in_per_second + one.bytes_out_per_second;
     rows.sort_by(|a, b| bytes(b).total_cmp(&bytes(a)));
     let table =
@@ -141,7 +141,7 @@ async fn show(visit: Visit) -> Result<Page, Failure> {
     Ok(page.actions(html! { a.button href=(errors) { "Show errors" } }).refresh(REFRESH_SECONDS))
 }
 
-fn charts(history: &History, client: &Subject) -> Markup {
+fn charts(history: &History, client: &Subject) -> Html {
     let curves = Curves::of(history, |subject| subject == client);
     let sum = |measure| history.sum(client, measure, HOUR).0;
     let per_batch = match sum(Measure::BatchesIn) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::health::{Health, Survey};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::{brokers, omissions};
@@ -53,7 +53,7 @@ impl ClusterState {
         }
     }
 
-    pub fn notice(&self) -> Markup {
+    pub fn notice(&self) -> Html {
         let content = html! {
             strong { "The cluster is unhealthy, and this page may be out of date" }
             ul { @for text in &self.complaints { li { (with_code(text)) } } }

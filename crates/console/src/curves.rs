@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::history::{HOUR, History, Measure, Query, Subject};
 use ottla_client_sdk::Error;
 
@@ -28,7 +28,7 @@ const RANGES: [(&str, &str, Duration); 3] = [
 ];
 
 /// The links that select the time range of a page's charts.
-pub(crate) fn ranges(visit: &Visit) -> Markup {
+pub(crate) fn ranges(visit: &Visit) -> Html {
     html! {
         nav.record-views.ranges aria-label="Time range" {
             @for (word, label, length) in RANGES {
@@ -114,7 +114,7 @@ impl<'a> Curves<'a> {
     }
 
     /// Two cards, with the records and the bytes that were written and read.
-    pub fn traffic(&self) -> Markup {
+    pub fn traffic(&self) -> Html {
         let both = |written, read| [self.rate("Written", written), self.rate("Read", read)];
         html! {
             (chart::card("Records per second", Unit::Count, &both(Measure::RecordsIn, Measure::RecordsOut)))
@@ -123,18 +123,18 @@ impl<'a> Curves<'a> {
     }
 
     /// Since when the charts are complete, and what they lack.
-    pub fn note(&self) -> Markup {
+    pub fn note(&self) -> Html {
         let history = self.history;
         let since_ms = self.subjects.iter().map(|subject| history.known_since_ms(subject)).max();
         self.note_since(since_ms.unwrap_or(0).max(history.since_ms))
     }
 
     /// For charts of the whole cluster, which one new topic does not make younger.
-    pub fn note_of_cluster(&self) -> Markup {
+    pub fn note_of_cluster(&self) -> Html {
         self.note_since(self.history.since_ms)
     }
 
-    fn note_since(&self, since_ms: i64) -> Markup {
+    fn note_since(&self, since_ms: i64) -> Html {
         self.history.report_omissions();
         let started_ms = self.history.since_ms;
         let has_restart =
@@ -151,7 +151,7 @@ impl<'a> Curves<'a> {
 }
 
 /// What stands in the place of something for which there is no history.
-pub(crate) fn only_ottla(what: &str) -> Markup {
+pub(crate) fn only_ottla(what: &str) -> Html {
     let hint = format!(
         "This cluster keeps no history of {what}. That requires Ottla 0.1.1 or later with history enabled."
     );
@@ -191,15 +191,16 @@ pub(crate) mod tests {
     async fn the_note_says_since_when_and_what_is_missing() {
         let topic = Subject::Topic("a".to_owned());
         let mut history = history(&[0, 3_600_000], &[(&topic, Measure::RecordsIn, &[1])]);
-        assert!(Curves::of(&history, |_| true).note().0.contains("00:00:00 UTC"));
+        assert!(Curves::of(&history, |_| true).note().into_string().contains("00:00:00 UTC"));
         history.series.get_mut(&topic).unwrap().since_ms = 1_800_000;
         history.silent_brokers = vec![2, 3];
         let (note, omissions) =
-            ottla_admin::omissions::collect(async { Curves::of(&history, |_| true).note().0 }).await;
+            ottla_admin::omissions::collect(async { Curves::of(&history, |_| true).note().into_string() })
+                .await;
         assert!(note.contains("00:30:00 UTC") && omissions.texts()[0].contains("brokers 2, 3"), "{note}");
         assert!(!note.contains("a broker started"), "{note}");
         history.since_ms = 600_000;
-        assert!(Curves::of(&history, |_| true).note().0.contains("Incomplete: a broker started"));
+        assert!(Curves::of(&history, |_| true).note().into_string().contains("Incomplete: a broker started"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use axum::Router;
 use axum::routing::get;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::refusals::{self, Refusals};
 use ottla_admin::times::ago;
 use ottla_admin::units::count_text;
@@ -38,7 +38,7 @@ async fn list(visit: Visit) -> Page {
     Page::new(Section::Errors, "Errors", body).subtitle(subtitle).refresh(REFRESH_SECONDS)
 }
 
-fn table(visit: &Visit, listed: Refusals<RememberedError>) -> Markup {
+fn table(visit: &Visit, listed: Refusals<RememberedError>) -> Html {
     listed.gaps.iter().for_each(ottla_admin::omissions::report);
     let mut listing = Listing::new(Table::new(visit, HEADERS), listed.entries, |one| {
         let (always, maybe) = refusals::identity(one);
@@ -70,7 +70,7 @@ pub(crate) fn keys(one: &RememberedError) -> [Key; 5] {
 }
 
 /// A row under [`HEADERS`].
-pub(crate) fn row(visit: &Visit, one: &RememberedError, doubt: Option<&str>) -> Markup {
+pub(crate) fn row(visit: &Visit, one: &RememberedError, doubt: Option<&str>) -> Html {
     let tone = if refusals::is_recent(one) { Tone::Bad } else { Tone::Neutral };
     html! {
         tr data-error=(one.error) {
@@ -94,6 +94,6 @@ pub(crate) fn row(visit: &Visit, one: &RememberedError, doubt: Option<&str>) -> 
 }
 
 /// Why there may be more errors.
-pub(crate) fn gaps(gaps: &[String]) -> Markup {
+pub(crate) fn gaps(gaps: &[String]) -> Html {
     html! { @if !gaps.is_empty() { p.muted.small { "Note: " (with_code(&gaps.join("; "))) "." } } }
 }

@@ -4,6 +4,7 @@
 //! A proxy may have changed the console's path without saying so. So links and redirects do not name it, except those of sign-on,
 //! which has the URL from its settings.
 
+mod forms;
 mod sign_on;
 mod visitors;
 
@@ -25,6 +26,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower_service::Service as _;
 
+pub(crate) use self::forms::BODY_BYTES_MAX;
+use self::forms::Forms;
 use crate::cluster_state::ClusterState;
 use crate::cookies::Cookies;
 use crate::guard::{self, Policy, Rejection, Route};
@@ -38,10 +41,6 @@ use crate::visit::{Fields, Visit};
 use crate::{Admission, Console, legible, refusal, submissions};
 
 pub(crate) const CLIENT_ID: &str = "ottla-console";
-/// Room for a record of 1 MiB of which every byte is escaped.
-pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
-/// Most fields of a form, each of which takes more memory than its text.
-const FIELDS_MAX: usize = 10_000;
 /// Below the time after which a broker closes a silent HTTP connection.
 const REQUEST_MAX: Duration = Duration::from_secs(25);
 const CALL_MAX: Duration = Duration::from_secs(10);
@@ -58,6 +57,7 @@ pub(crate) struct Gate {
     pages: Router,
     sessions: Sessions,
     provider: Option<Arc<Provider>>,
+    forms: Forms,
     working: Semaphore,
     logins: Semaphore,
 }
@@ -90,6 +90,7 @@ impl Gate {
             console_id,
             pages,
             provider,
+            forms: Forms::new(),
             working,
             logins,
         }
@@ -238,8 +239,9 @@ impl Gate {
         {
             return self.expel(&session, &arrival, progress);
         }
+        let (form, _memory) =
+            self.forms.read(if changes { body } else { Body::empty() }, BODY_BYTES_MAX).await?;
         let _turn = self.working.acquire().await.expect("it is never closed");
-        let form = if changes { read_form(body, BODY_BYTES_MAX).await? } else { Fields::default() };
         if changes && !is_same_secret(&session.form_token, form.text("csrf")) {
             return Err(stale_form());
         }
@@ -336,17 +338,6 @@ fn relative_base(base: &str, path: &str) -> String {
 /// How many directories of the console a page is in.
 fn depth(path: &str) -> usize {
     path.matches('/').count() - 1
-}
-
-async fn read_form(body: Body, bytes_max: usize) -> Result<Fields, Failure> {
-    let bytes = to_bytes(body, bytes_max).await.ok();
-    match bytes.filter(|bytes| bytes.split(|byte| *byte == b'&').count() <= FIELDS_MAX) {
-        Some(bytes) => Ok(Fields::parse(&bytes)),
-        None => {
-            let text = format!("A form is limited to {} KiB and {FIELDS_MAX} fields.", bytes_max >> 10);
-            Err(Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "Request too large", text))
-        }
-    }
 }
 
 fn stale_form() -> Failure {

@@ -10,7 +10,7 @@ mod stuck;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lag::{self, ConsumedPartition, Lag};
 use ottla_admin::lookups::{Lookups, PATIENCE};
 use ottla_admin::units::count_text;
@@ -116,11 +116,11 @@ pub(crate) fn type_name(group_type: GroupType, protocol_type: &str) -> String {
 }
 
 /// The lag, and beside it what open transactions hold back.
-pub(crate) fn lag_cell(partitions: &[ConsumedPartition]) -> Markup {
+pub(crate) fn lag_cell(partitions: &[ConsumedPartition]) -> Html {
     html! { (Lag::unread(partitions).text(count_text)) (held_back(lag::held_back(partitions))) }
 }
 
-fn held_back(count: Option<i64>) -> Markup {
+fn held_back(count: Option<i64>) -> Html {
     html! {
         @if let Some(count @ 1..) = count {
             div.muted.small title="These records are blocked by an open transaction." { "+ " (count_text(count)) " held back" }
@@ -128,7 +128,7 @@ fn held_back(count: Option<i64>) -> Markup {
     }
 }
 
-fn topic_links(visit: &Visit, partitions: &[ConsumedPartition]) -> Markup {
+fn topic_links(visit: &Visit, partitions: &[ConsumedPartition]) -> Html {
     const LINKS_MAX: usize = 2;
     let mut names: Vec<&str> = partitions.iter().map(|partition| partition.place.topic.as_str()).collect();
     names.dedup();

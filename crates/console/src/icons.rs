@@ -1,6 +1,6 @@
 //! Icons, each one stroked path on a grid of 16 by 16.
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Icon {
@@ -27,8 +27,8 @@ pub(crate) enum Icon {
     User,
 }
 
-impl Render for Icon {
-    fn render(&self) -> Markup {
+impl ToHtml for Icon {
+    fn append_html_to(&self, output: &mut Output) {
         let path = match self {
             Icon::Alert => "M8 2l6.5 11.5h-13zM8 6.5v3M8 11.5v.01",
             Icon::Audit => "M3.25 1.75h9.5v12.5h-9.5zM5.75 5h4.5M5.75 8h4.5M5.75 11h2.5",
@@ -60,6 +60,6 @@ impl Render for Icon {
             Icon::Trash => "M2.5 4.25h11M6 4v-2h4v2M4 4.5l.6 9.25h6.8l.6-9.25",
             Icon::User => "M8 2.25a2.75 2.75 0 1 0 .01 0M3 14a5 4 0 0 1 10 0",
         };
-        html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(path) {} } }
+        output.push(html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(path) {} } });
     }
 }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use ottla_admin::omissions::Omissions;
 
 use crate::cluster_state::ClusterState;
@@ -64,7 +64,7 @@ pub(crate) struct Frame<'a> {
     pub omissions: Omissions,
 }
 
-pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
+pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Html {
     let base = frame.base;
     let asset = |name: &str| format!("{base}/assets/{name}?{:x}", *ASSETS_HASH);
     let brand = html! { a.brand href={ (base) "/" } { img src=(asset("logo.svg")) alt=""; "Ottla" span { "Console" } } };
@@ -110,7 +110,7 @@ pub(crate) fn around(page: &Page, frame: &Frame<'_>) -> Markup {
 }
 
 /// The script fills it whenever the page may not show the present state.
-fn refresh_status() -> Markup {
+fn refresh_status() -> Html {
     html! {
         div.notice.warn role="status" data-refresh-status hidden {
             (Icon::Alert) span {} button.small type="button" data-resume { "Resume" }
@@ -119,7 +119,7 @@ fn refresh_status() -> Markup {
 }
 
 /// The overview has its own account of the cluster's health.
-fn cluster_state(page: &Page, state: Option<&ClusterState>) -> Markup {
+fn cluster_state(page: &Page, state: Option<&ClusterState>) -> Html {
     let state = state.filter(|state| state.is_doubtful() && page.section != Some(Section::Overview));
     html! {
         div #cluster-state data-live role="status" hidden[state.is_none()] { @if let Some(state) = state { (state.notice()) } }
@@ -127,7 +127,7 @@ fn cluster_state(page: &Page, state: Option<&ClusterState>) -> Markup {
 }
 
 /// The element is always there, so that a refresh can fill it.
-fn incomplete(omissions: &Omissions) -> Markup {
+fn incomplete(omissions: &Omissions) -> Html {
     let content = html! {
         strong { "Incomplete: " }
         @match &omissions.texts()[..] {
@@ -142,7 +142,7 @@ fn incomplete(omissions: &Omissions) -> Markup {
     }
 }
 
-fn cluster(name: Option<&str>, id: Option<&str>) -> Markup {
+fn cluster(name: Option<&str>, id: Option<&str>) -> Html {
     html! {
         @if let Some(name) = name {
             div.cluster title={ "Cluster " (id.unwrap_or(name)) } {
@@ -154,7 +154,7 @@ fn cluster(name: Option<&str>, id: Option<&str>) -> Markup {
     }
 }
 
-fn navigation(page: &Page, frame: &Frame<'_>, session: &Session) -> Markup {
+fn navigation(page: &Page, frame: &Frame<'_>, session: &Session) -> Html {
     let Frame { console, base, .. } = frame;
     html! {
         nav aria-label="Main" {
@@ -180,7 +180,7 @@ fn navigation(page: &Page, frame: &Frame<'_>, session: &Session) -> Markup {
     }
 }
 
-fn heading(page: &Page) -> Markup {
+fn heading(page: &Page) -> Html {
     html! {
         header.title {
             div {

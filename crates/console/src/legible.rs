@@ -151,12 +151,12 @@ fn push_text(out: &mut String, text: &str, place: Place) {
 
 #[cfg(test)]
 mod tests {
-    use maud::{Markup, html};
+    use maud::{Html, html};
 
     use super::*;
 
-    fn shown(markup: Markup) -> String {
-        html(&markup.0)
+    fn shown(markup: Html) -> String {
+        html(&markup.into_string())
     }
 
     #[test]
@@ -200,7 +200,8 @@ mod tests {
     fn forms_keep_what_they_send() {
         let name = "a\u{202e}\n\tא title=";
         let form = html! { input value=(name) name="a"; option value=(name) {} textarea { (name) } };
-        assert_eq!(html(&form.0), form.0);
+        let form = form.into_string();
+        assert_eq!(html(&form), form);
         assert!(shown(html! { (form) p { (name) } }).contains("<p>a<span"));
     }
 
@@ -210,7 +211,9 @@ mod tests {
         for block in [html! { pre.code { (text) "\u{202e}" } }, html! { bdi { (text) "\u{202e}" } }] {
             let page = shown(html! { (block) "\n" });
             assert!(
-                page.contains(&text.0) && !page.contains('\u{202e}') && page.ends_with("\\n</span>"),
+                page.contains(&text.clone().into_string())
+                    && !page.contains('\u{202e}')
+                    && page.ends_with("\\n</span>"),
                 "{page}"
             );
         }

@@ -53,6 +53,7 @@ use tokio::net::TcpListener;
 
 pub use oidc::SignOn;
 pub use ottla_client_sdk::{Client, ClientOptions, Tls};
+pub use records::within_budget;
 pub use sessions::random_token;
 pub use tokens::TokenLogin;
 

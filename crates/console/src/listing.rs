@@ -1,6 +1,6 @@
 //! Lists that are searched, sorted and shown page by page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::omissions;
 use ottla_admin::units::count_text;
 
@@ -52,15 +52,15 @@ impl<'a, T, const N: usize> Listing<'a, T, N> {
     }
 
     /// The search field and the table. `what` is the plural of the items, `hint` says how to get a first one.
-    pub fn render(&self, what: &str, hint: &str, rows: Markup) -> Markup {
+    pub fn render(&self, what: &str, hint: &str, rows: Html) -> Html {
         html! { (self.search(what)) (self.results(what, hint, rows)) }
     }
 
-    pub fn search(&self, what: &str) -> Markup {
+    pub fn search(&self, what: &str) -> Html {
         page::search(self.table.visit, &format!("Search {what}"))
     }
 
-    pub fn results(&self, what: &str, hint: &str, rows: Markup) -> Markup {
+    pub fn results(&self, what: &str, hint: &str, rows: Html) -> Html {
         if let Some(most) = self.sorted_max {
             omissions::report(format!(
                 "only the first {} of {} {what} are sorted by this column; search to narrow the list",

@@ -3,8 +3,8 @@
 //! 1. `auth/login` creates an [`Attempt`], stores it in a cookie, and redirects to the provider. The broker keeps nothing, so unfinished
 //!    attempts use no memory, and any broker can finish one.
 //! 2. `auth/callback` finds the attempt of its `state` among the browser's cookies, exchanges the code, and verifies the ID token.
-//! 3. The visitor's session gets a [`Grant`], which renews the access token. Tokens never leave the broker's memory, except to the
-//!    provider and the cluster.
+//! 3. The visitor's session gets a [`Grant`], which renews the access token. Access and refresh tokens never leave the broker's
+//!    memory, except to the provider and the cluster.
 
 mod attempt;
 mod grant;
@@ -66,6 +66,11 @@ impl SignOn {
             == self.url.split('/').nth(2).and_then(host)
     }
 
+    fn scope(&self) -> String {
+        let others = self.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
+        Vec::from_iter(std::iter::once("openid").chain(others)).join(" ")
+    }
+
     /// RFC 8707 requires a resource to be a URI, and providers that implement it refuse other values.
     fn resource(&self) -> Option<(&'static str, String)> {
         self.audience.clone().filter(|audience| audience.contains(':')).map(|uri| ("resource", uri))
@@ -78,12 +83,11 @@ pub(crate) async fn authorization_url(
     attempt: &Attempt,
 ) -> Result<String, Failure> {
     let (settings, metadata) = (&provider.settings, provider.metadata().await?);
-    let others = settings.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
     let mut query = vec![
         ("response_type", "code".to_owned()),
         ("client_id", settings.client_id.clone()),
         ("redirect_uri", settings.redirect_uri()),
-        ("scope", Vec::from_iter(std::iter::once("openid").chain(others)).join(" ")),
+        ("scope", settings.scope()),
         ("state", attempt.state()),
         ("nonce", attempt.nonce()),
         ("code_challenge", attempt.code_challenge()),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::routing::get;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::brokers::loads;
 use ottla_admin::health::{Health, Survey};
 use ottla_admin::history::{History, Kind, Query, Subject};
@@ -57,7 +57,7 @@ struct Shown {
     until: Instant,
     /// It sorts the tables.
     address: String,
-    body: Markup,
+    body: Html,
     omissions: Omissions,
 }
 
@@ -82,7 +82,7 @@ async fn show(visit: Visit) -> Result<Page, Failure> {
 }
 
 /// The content of the page, and for how long it is shown again.
-async fn survey(visit: &Visit) -> Result<(Markup, Duration), Error> {
+async fn survey(visit: &Visit) -> Result<(Html, Duration), Error> {
     let admin = visit.admin();
     let mut topics = admin.list_topics().await?;
     let survey = Survey::of(&admin, admin.describe_cluster().await?, None).await;
@@ -204,7 +204,7 @@ async fn survey(visit: &Visit) -> Result<(Markup, Duration), Error> {
 }
 
 /// The traffic of users' topics, as the brokers remember it.
-fn remembered(history: &History, topics: &[Topic]) -> Markup {
+fn remembered(history: &History, topics: &[Topic]) -> Html {
     let internal: HashSet<&str> =
         topics.iter().filter(|topic| topic.is_internal).map(|topic| topic.name.as_str()).collect();
     let curves = Curves::of(

@@ -5,7 +5,7 @@ use std::fmt;
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::error::PlanError;
 use ottla_admin::schemas::RegistryError;
 use ottla_admin::units::count_text;
@@ -41,21 +41,21 @@ pub(crate) enum Section {
 pub(crate) struct Page {
     pub section: Option<Section>,
     pub title: String,
-    pub body: Markup,
-    pub subtitle: Option<Markup>,
-    pub actions: Option<Markup>,
+    pub body: Html,
+    pub subtitle: Option<Html>,
+    pub actions: Option<Html>,
     pub parents: Vec<(String, String)>,
     pub refresh_seconds: Option<u32>,
     status: StatusCode,
 }
 
 impl Page {
-    pub(crate) fn new(section: Section, title: impl Into<String>, body: Markup) -> Page {
+    pub(crate) fn new(section: Section, title: impl Into<String>, body: Html) -> Page {
         Page { section: Some(section), title: title.into(), ..Page::outside("", body) }
     }
 
     /// A page of no section.
-    pub(crate) fn outside(title: &str, body: Markup) -> Page {
+    pub(crate) fn outside(title: &str, body: Html) -> Page {
         Page {
             section: None,
             title: title.to_owned(),
@@ -68,12 +68,12 @@ impl Page {
         }
     }
 
-    pub(crate) fn subtitle(self, subtitle: Markup) -> Page {
+    pub(crate) fn subtitle(self, subtitle: Html) -> Page {
         Page { subtitle: Some(subtitle), ..self }
     }
 
     /// Buttons beside the title.
-    pub(crate) fn actions(self, actions: Markup) -> Page {
+    pub(crate) fn actions(self, actions: Html) -> Page {
         Page { actions: Some(actions), ..self }
     }
 
@@ -153,7 +153,7 @@ impl Failure {
     }
 
     /// For a page whose other parts work.
-    pub(crate) fn notice(&self) -> Markup {
+    pub(crate) fn notice(&self) -> Html {
         let tone = if self.status == StatusCode::FORBIDDEN { Tone::Warn } else { Tone::Bad };
         notice(tone, html! { strong { (self.title) ". " } (self.text) })
     }
@@ -227,7 +227,7 @@ impl IntoResponse for Failure {
     }
 }
 
-pub(crate) fn error(error: &Error) -> Markup {
+pub(crate) fn error(error: &Error) -> Html {
     Failure::from(error.clone()).notice()
 }
 
@@ -252,46 +252,46 @@ impl Tone {
     }
 }
 
-pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
+pub(crate) fn badge(tone: Tone, text: &str) -> Html {
     html! { span class={ "badge " (tone.look().0) } { (text) } }
 }
 
-pub(crate) fn notice(tone: Tone, content: Markup) -> Markup {
+pub(crate) fn notice(tone: Tone, content: Html) -> Html {
     let (class, icon) = tone.look();
     html! { div class={ "notice " (class) } { (icon) div { (content) } } }
 }
 
 /// What stands in the place of a list without entries.
-pub(crate) fn empty(title: &str, hint: &str) -> Markup {
+pub(crate) fn empty(title: &str, hint: &str) -> Html {
     html! { div.empty { (Icon::Empty) strong { (title) } @if !hint.is_empty() { p { (hint) } } } }
 }
 
-pub(crate) fn card(title: &str, body: Markup) -> Markup {
+pub(crate) fn card(title: &str, body: Html) -> Html {
     html! { section.card { @if !title.is_empty() { h2 { (title) } } div.card-body { (body) } } }
 }
 
-pub(crate) fn stat(label: &str, value: &str) -> Markup {
+pub(crate) fn stat(label: &str, value: &str) -> Html {
     html! { div.stat { span { (label) } strong { (value) } } }
 }
 
 /// For rows whose order is their meaning; others are in a [`Table`](crate::table::Table). A header that begins with `#` is that of numbers.
-pub(crate) fn table(headers: &[&str], rows: Markup) -> Markup {
+pub(crate) fn table(headers: &[&str], rows: Html) -> Html {
     let headers = html! {
         @for header in headers { th.num[header.starts_with('#')] scope="col" { (header.trim_start_matches('#')) } }
     };
     table_of(None, headers, rows)
 }
 
-pub(crate) fn table_of(id: Option<&str>, headers: Markup, rows: Markup) -> Markup {
+pub(crate) fn table_of(id: Option<&str>, headers: Html, rows: Html) -> Html {
     html! { div.table id=[id] { table { thead { tr { (headers) } } tbody { (rows) } } } }
 }
 
-pub(crate) fn field(label: &str, hint: &str, control: Markup) -> Markup {
+pub(crate) fn field(label: &str, hint: &str, control: Html) -> Html {
     html! { label.field { span { (label) } (control) @if !hint.is_empty() { small { (hint) } } } }
 }
 
 /// Each with its label, its link, and whether it is this page.
-pub(crate) fn tabs(tabs: &[(&str, String, bool)]) -> Markup {
+pub(crate) fn tabs(tabs: &[(&str, String, bool)]) -> Html {
     html! {
         nav.tabs aria-label="Tabs" {
             @for (label, link, is_current) in tabs {
@@ -302,7 +302,7 @@ pub(crate) fn tabs(tabs: &[(&str, String, bool)]) -> Markup {
 }
 
 /// A form for the parameter `q` of this page. While one types, the script replaces the elements that have `data-filtered` and an `id`.
-pub(crate) fn search(visit: &Visit, placeholder: &str) -> Markup {
+pub(crate) fn search(visit: &Visit, placeholder: &str) -> Html {
     html! {
         form.search role="search" action=(visit.link(&visit.path, &[])) {
             @for (name, value) in visit.query.pairs().filter(|(name, _)| !matches!(*name, "q" | "page")) {
@@ -338,7 +338,7 @@ impl Paging {
         &items[start..end]
     }
 
-    pub(crate) fn links(&self, visit: &Visit) -> Markup {
+    pub(crate) fn links(&self, visit: &Visit) -> Html {
         let (start, end) = self.bounds(self.total);
         let to = |number: usize| visit.link_with(&[("page", &number.to_string())]);
         let count = |count: usize| count_text(count as i64);

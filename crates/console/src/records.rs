@@ -1,5 +1,6 @@
 //! The pages about a topic's records.
 
+mod budget;
 mod change_event;
 mod columns;
 mod content;
@@ -25,10 +26,11 @@ mod window;
 
 use axum::Router;
 use axum::routing::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::units::count_text;
 use ottla_client_sdk::Topic;
 
+pub use self::budget::within_budget;
 pub(crate) use self::payload::{highlighted, plain_text};
 pub(crate) use self::single::next_committed;
 use crate::page::Failure;
@@ -79,7 +81,7 @@ pub(crate) fn chosen_partition(fields: &Fields, topic: &Topic) -> Result<Option<
 }
 
 /// The control for [`chosen_partition`]; `otherwise` says what happens without a choice.
-pub(crate) fn partition_input(fields: &Fields, topic: &Topic, otherwise: &str) -> Markup {
+pub(crate) fn partition_input(fields: &Fields, topic: &Topic, otherwise: &str) -> Html {
     html! {
         input.narrow type="number" name="partition" min="0" max=(topic.partitions_count() - 1)
             placeholder=(otherwise) value=(fields.text("partition"));

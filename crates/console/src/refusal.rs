@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use axum::response::{IntoResponse as _, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::page::{Failure, Page};
 use crate::sessions::lock;
@@ -21,7 +21,7 @@ pub(crate) struct Refusal {
 
 impl Refusal {
     /// The reason, the first time that it is asked for. It takes the focus, so that the browser scrolls to it.
-    pub fn notice(&self) -> Markup {
+    pub fn notice(&self) -> Html {
         let failure = lock(&self.failure).take();
         html! { @if let Some(failure) = failure { div.refusal role="alert" tabindex="-1" autofocus { (failure.notice()) } } }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lookups::PATIENCE;
 use ottla_admin::schemas::{SchemaId, SchemaType, context};
 use tokio::time::{Instant, timeout};
@@ -55,7 +55,7 @@ pub(crate) fn type_label(kind: SchemaType) -> &'static str {
     }
 }
 
-pub(crate) fn subject_link(visit: &Visit, subject: &str) -> Markup {
+pub(crate) fn subject_link(visit: &Visit, subject: &str) -> Html {
     html! { a href=(visit.link("/subject", &[("name", subject)])) { (subject) } }
 }
 
@@ -80,7 +80,7 @@ fn version_link(visit: &Visit, subject: &str, version: i32) -> String {
     visit.link("/subject", &[("name", subject), ("version", &version.to_string())])
 }
 
-fn below_list(visit: &Visit, title: impl Into<String>, body: Markup) -> Page {
+fn below_list(visit: &Visit, title: impl Into<String>, body: Html) -> Page {
     Page::new(Section::Schemas, title, body).parent("Schemas", visit.link("/schemas", &[]))
 }
 

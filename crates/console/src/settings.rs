@@ -1,7 +1,7 @@
 //! The settings of a topic or a broker: their table, and changing one.
 
 use axum::response::{IntoResponse as _, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::configs::{in_unit_of, value_with_unit};
 use ottla_admin::losses;
 use ottla_client_sdk::{ConfigChange, ConfigEntry, ConfigSource, Error, Operation, Resource};
@@ -30,7 +30,7 @@ impl Owner<'_> {
     }
 
     /// Where changes are sent, and the field that names the owner.
-    fn form(self) -> (&'static str, Markup) {
+    fn form(self) -> (&'static str, Html) {
         match self {
             Owner::Topic(name) => {
                 ("/topic/settings", html! { input type="hidden" name="name" value=(name); })
@@ -53,7 +53,7 @@ fn is_changeable(entry: &ConfigEntry) -> bool {
 }
 
 /// Those that were set come first.
-pub(crate) async fn cards(visit: &Visit, owner: Owner<'_>) -> Markup {
+pub(crate) async fn cards(visit: &Visit, owner: Owner<'_>) -> Html {
     let target = if let Owner::Topic(name) = owner { Target::Topic(name) } else { Target::Cluster };
     if let Err(failure) = visit.require("Showing settings", Operation::DescribeConfigs, target).await {
         return failure.notice();
@@ -121,14 +121,14 @@ fn confirmation(visit: &Visit, owner: Owner<'_>, warnings: &[String]) -> Page {
 }
 
 /// Filled in with what was refused, or else with the setting that the address names. A broker has the form only for such a setting.
-fn change_card(visit: &Visit, owner: Owner<'_>, entries: &[ConfigEntry]) -> Markup {
+fn change_card(visit: &Visit, owner: Owner<'_>, entries: &[ConfigEntry]) -> Html {
     let (path, identity) = owner.form();
     let typed = visit.typed(path);
     let key = typed.get("key").unwrap_or(visit.query.text("key"));
     let chosen = entries.iter().find(|entry| entry.key == key && is_changeable(entry));
     let is_of_broker = matches!(owner, Owner::Broker(_));
     if visit.read_only || is_of_broker && chosen.is_none() {
-        return Markup::default();
+        return Html::default();
     }
     let is_typed = visit.is_refused(path) && typed.get("reset").is_none();
     let value = if is_typed { typed.get("value") } else { chosen.and_then(|entry| entry.value.as_deref()) };
@@ -153,7 +153,7 @@ fn change_card(visit: &Visit, owner: Owner<'_>, entries: &[ConfigEntry]) -> Mark
     page::card("Change a setting", visit.post(path, content))
 }
 
-fn list(visit: &Visit, owner: Owner<'_>, entries: Vec<ConfigEntry>) -> Markup {
+fn list(visit: &Visit, owner: Owner<'_>, entries: Vec<ConfigEntry>) -> Html {
     let table = Table::new(visit, ["Setting", "Value", "Source", ""]);
     let table = if matches!(owner, Owner::Broker(_)) { table.at("settings") } else { table };
     let mut listing = Listing::new(table, entries, |entry| {

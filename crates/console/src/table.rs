@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::page;
 use crate::visit::Visit;
@@ -159,7 +159,7 @@ impl<'a, const N: usize> Table<'a, N> {
         }
     }
 
-    pub fn render(&self, rows: Markup) -> Markup {
+    pub fn render(&self, rows: Html) -> Html {
         let headers = html! { @for column in 0..N { (self.header(column)) } };
         page::table_of(self.id, headers, rows)
     }
@@ -172,7 +172,7 @@ impl<'a, const N: usize> Table<'a, N> {
     }
 
     /// The header of a column that the user has added.
-    pub fn extra_header(&self, name: &str, label: &str, is_numeric: bool) -> Markup {
+    pub fn extra_header(&self, name: &str, label: &str, is_numeric: bool) -> Html {
         self.header_cell(name, label, is_numeric, self.extra_direction(name))
     }
 
@@ -181,14 +181,14 @@ impl<'a, const N: usize> Table<'a, N> {
         (order.strip_prefix('-').unwrap_or(order) == name).then_some(order != name)
     }
 
-    pub fn header(&self, column: usize) -> Markup {
+    pub fn header(&self, column: usize) -> Html {
         let header = self.headers[column];
         let now = self.order.filter(|order| order.column == column).map(|order| order.is_descending);
         self.header_cell(&column_name(header), header.trim_start_matches('#'), header.starts_with('#'), now)
     }
 
     /// `now` is whether the order is descending, if the table is sorted by this column.
-    fn header_cell(&self, name: &str, label: &str, is_numeric: bool, now: Option<bool>) -> Markup {
+    fn header_cell(&self, name: &str, label: &str, is_numeric: bool, now: Option<bool>) -> Html {
         let is_minor = self.minor.iter().any(|header| column_name(header) == name);
         // Of numbers, the largest are wanted first.
         let sign = if now.map_or(is_numeric, |is_descending| !is_descending) { "-" } else { "" };

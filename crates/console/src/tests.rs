@@ -373,6 +373,23 @@ async fn no_password_is_asked_for_or_taken_where_the_network_can_read_it() {
 }
 
 #[tokio::test]
+async fn stalled_uploads_do_not_delay_other_visitors() {
+    let mut browser = Browser::of(Admission::Open, false).await;
+    browser.form().await;
+    let mut uploads = JoinSet::new();
+    for _ in 0..2 * WORKING_MAX {
+        let request =
+            Request::post("/console/change").extension(ConnectInfo(SocketAddr::from((browser.peer, 1))));
+        let body = Body::from_stream(futures_util::stream::pending::<std::io::Result<Vec<u8>>>());
+        let request = request.header("host", "localhost:9095").header("cookie", &browser.cookie).body(body);
+        uploads.spawn(browser.routes.call(request.unwrap()));
+    }
+    tokio::task::yield_now().await;
+    assert_eq!(browser.get("/").await.status, 200);
+    assert!(uploads.try_join_next().is_none(), "the page has waited for an upload");
+}
+
+#[tokio::test]
 async fn requests_are_limited_in_size_number_and_time() {
     let mut browser = Browser::of(Admission::Open, false).await;
     let form = browser.form().await;

@@ -122,11 +122,11 @@ pub(crate) fn audiences(claims: &Value) -> Vec<&str> {
     listed.iter().filter_map(Value::as_str).collect()
 }
 
-/// The token in a request's headers. If oauth2-proxy sends both, `Authorization` has the ID token.
+/// The token in a request's headers. If oauth2-proxy sends several, `Authorization` has the ID token.
 pub(crate) fn forwarded(headers: &HeaderMap) -> Option<&str> {
     let header =
         |name: &str| headers.get(name)?.to_str().ok().map(str::trim).filter(|value| !value.is_empty());
-    header("x-forwarded-access-token").or_else(|| {
+    header("x-forwarded-access-token").or_else(|| header("x-auth-request-access-token")).or_else(|| {
         let (scheme, token) = header("authorization")?.split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     })

@@ -14,7 +14,7 @@ mod why;
 
 use axum::Router;
 use axum::routing::{get, post};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::copies;
 use ottla_admin::health::Trouble;
 use ottla_client_sdk::{Partition, Topic};
@@ -55,7 +55,7 @@ pub(crate) enum Tab {
 }
 
 /// One of the pages of a topic, with tabs for the others.
-pub(crate) async fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Markup) -> Page {
+pub(crate) async fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Html) -> Page {
     let all = [
         (Tab::Records, "Records", "/records", "topic"),
         (Tab::Tail, "Live tail", "/records/tail", "topic"),
@@ -109,14 +109,14 @@ pub(crate) async fn frame(visit: &Visit, topic: &Topic, current: Tab, body: Mark
 }
 
 /// A page that asks before it changes a topic.
-fn question(visit: &Visit, name: &str, title: &str, body: Markup) -> Page {
+fn question(visit: &Visit, name: &str, title: &str, body: Html) -> Page {
     Page::new(Section::Topics, title, body)
         .parent("Topics", visit.link("/topics", &[]))
         .parent(name, visit.link("/records", &[("topic", name)]))
 }
 
 /// A form that is all there is to its page.
-pub(crate) fn form_card(visit: &Visit, path: &str, content: Markup) -> Markup {
+pub(crate) fn form_card(visit: &Visit, path: &str, content: Html) -> Html {
     match visit.read_only {
         true => page::notice(Tone::Info, html! { "This console is read-only." }),
         false => page::card("", visit.post(path, content)),
@@ -124,7 +124,7 @@ pub(crate) fn form_card(visit: &Visit, path: &str, content: Markup) -> Markup {
 }
 
 /// The fields of a form that destroys records: the visitor has to type the topic's name.
-fn confirmation(typed: &Fields, name: &str, warning: &str) -> Markup {
+fn confirmation(typed: &Fields, name: &str, warning: &str) -> Html {
     html! {
         input type="hidden" name="name" value=(name);
         (page::field("Type the topic's name to confirm", warning, html! {
@@ -143,13 +143,13 @@ fn confirmed_name<'a>(form: &'a Fields, verb: &str) -> Result<&'a str, Failure> 
     Ok(name)
 }
 
-pub(crate) fn textarea(fields: &Fields, name: &str, rows: u8, placeholder: &str) -> Markup {
+pub(crate) fn textarea(fields: &Fields, name: &str, rows: u8, placeholder: &str) -> Html {
     // Browsers drop a line break right after the tag.
     html! { textarea.mono name=(name) rows=(rows) placeholder=(placeholder) spellcheck="false" { "\n" (fields.text(name)) } }
 }
 
 /// The worst state among these partitions.
-fn health(partitions: &[Partition]) -> Markup {
+fn health(partitions: &[Partition]) -> Html {
     match partitions.iter().filter_map(Trouble::of).min() {
         Some(Trouble::NoLeader) => page::badge(Tone::Bad, "No leader"),
         Some(_) => page::badge(Tone::Warn, "Under-replicated"),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Router;
 use axum::routing::get;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::times;
 use ottla_admin::units::duration_text;
 use ottla_client_sdk::{DescribedTransaction, Error, ListedTransaction};
@@ -42,7 +42,7 @@ async fn list(visit: Visit) -> Page {
 }
 
 /// There may be millions of ids. Only the open ones are described, those that the order needs, and those on the page.
-async fn load(visit: &Visit) -> Result<Markup, Error> {
+async fn load(visit: &Visit) -> Result<Html, Error> {
     let admin = visit.admin();
     let mut listed = admin.list_transactional_ids(&[]).await?;
     let open: Vec<_> = listed.iter().filter(|one| one.is_open()).cloned().collect();
@@ -79,7 +79,7 @@ fn by_id(transactions: Vec<DescribedTransaction>) -> BTreeMap<String, DescribedT
     transactions.into_iter().map(|one| (one.id.clone(), one)).collect()
 }
 
-fn rows(visit: &Visit, shown: &[DescribedTransaction]) -> Markup {
+fn rows(visit: &Visit, shown: &[DescribedTransaction]) -> Html {
     let now_ms = times::now_ms();
     html! {
         @for one in shown {

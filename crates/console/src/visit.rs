@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::schemas::{Decoder, Registry};
 use ottla_client_sdk::{Admin, Client, Error};
 
@@ -100,12 +100,12 @@ impl Visit {
     }
 
     /// The notice for an error, with the brokers' reason if a permission is missing.
-    pub(crate) async fn error(&self, error: &Error) -> Markup {
+    pub(crate) async fn error(&self, error: &Error) -> Html {
         self.or_notice(Err(error.clone().into())).await
     }
 
     /// A part of a page, or the notice of why it cannot be shown.
-    pub(crate) async fn or_notice(&self, part: Result<Markup, Failure>) -> Markup {
+    pub(crate) async fn or_notice(&self, part: Result<Html, Failure>) -> Html {
         match part {
             Ok(part) => part,
             Err(failure) => failure.with_reason(self).await.notice(),
@@ -124,20 +124,20 @@ impl Visit {
         self.link(&self.path, &query)
     }
 
-    pub(crate) fn topic_link(&self, name: &str) -> Markup {
+    pub(crate) fn topic_link(&self, name: &str) -> Html {
         html! { a href=(self.link("/records", &[("topic", name)])) { (name) } }
     }
 
-    pub(crate) fn group_link(&self, id: &str) -> Markup {
+    pub(crate) fn group_link(&self, id: &str) -> Html {
         html! { a href=(self.link("/group", &[("name", id)])) { (id) } }
     }
 
-    pub(crate) fn broker_link(&self, id: i32) -> Markup {
+    pub(crate) fn broker_link(&self, id: i32) -> Html {
         html! { a href=(self.link("/broker", &[("id", &id.to_string())])) title={ "Broker " (id) } { (id) } }
     }
 
     /// A form that changes something; nothing in a read-only console. If it is refused, the first one for `path` shows why.
-    pub(crate) fn post(&self, path: &str, content: Markup) -> Markup {
+    pub(crate) fn post(&self, path: &str, content: Html) -> Html {
         let notice = self.refusal_at(path).map(Refusal::notice).unwrap_or_default();
         self.post_confirmed(path, "", html! { (notice) (content) })
     }
@@ -157,7 +157,7 @@ impl Visit {
     }
 
     /// The browser asks the `question` first, unless it is empty.
-    pub(crate) fn post_confirmed(&self, path: &str, question: &str, content: Markup) -> Markup {
+    pub(crate) fn post_confirmed(&self, path: &str, question: &str, content: Html) -> Html {
         let question = Some(question).filter(|question| !question.is_empty());
         html! {
             @if !self.read_only {

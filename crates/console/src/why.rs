@@ -1,6 +1,6 @@
 //! What the pages of groups and topics share: findings, and the errors that concern them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::refusals::Related;
 use ottla_admin::why::Finding;
 use ottla_client_sdk::TopicPartition;
@@ -11,7 +11,7 @@ use crate::table::Table;
 use crate::visit::Visit;
 
 /// `group` is the group that they are about, if any.
-pub(crate) fn findings(visit: &Visit, group: Option<&str>, findings: &[Finding]) -> Markup {
+pub(crate) fn findings(visit: &Visit, group: Option<&str>, findings: &[Finding]) -> Html {
     html! {
         @for finding in findings {
             @let tone = if finding.is_hint { Tone::Info } else { Tone::Warn };
@@ -28,7 +28,7 @@ pub(crate) fn findings(visit: &Visit, group: Option<&str>, findings: &[Finding])
     }
 }
 
-fn record_buttons(visit: &Visit, group: Option<&str>, place: &TopicPartition, offset: i64) -> Markup {
+fn record_buttons(visit: &Visit, group: Option<&str>, place: &TopicPartition, offset: i64) -> Html {
     let (partition, offset) = (place.partition.to_string(), offset.to_string());
     let record = [("topic", place.topic.as_str()), ("partition", &partition), ("offset", &offset)];
     html! {
@@ -41,7 +41,7 @@ fn record_buttons(visit: &Visit, group: Option<&str>, place: &TopicPartition, of
     }
 }
 
-pub(crate) fn related_errors(visit: &Visit, related: &Related) -> Markup {
+pub(crate) fn related_errors(visit: &Visit, related: &Related) -> Html {
     let table = Table::named(visit, "errors", errors::HEADERS);
     let mut entries: Vec<_> = related.entries.iter().collect();
     table.sort(&mut entries, |(_, one)| errors::keys(one));
@@ -55,7 +55,7 @@ pub(crate) fn related_errors(visit: &Visit, related: &Related) -> Markup {
 }
 
 /// Shows what stands between backticks as code.
-pub(crate) fn with_code(text: &str) -> Markup {
+pub(crate) fn with_code(text: &str) -> Html {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 

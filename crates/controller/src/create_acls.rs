@@ -8,7 +8,7 @@ use ottla_cluster::acl::{
 use ottla_cluster::features::ACL_NETWORKS_FEATURE;
 use ottla_cluster::image::acl_record;
 use ottla_cluster::limits::ACL_BYTES_MAX;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::create_acls::{
@@ -29,8 +29,6 @@ impl Controller<'_> {
     ) -> Outcome<CreateAclsResponse> {
         let (mut records, mut results) = (Vec::new(), Vec::with_capacity(request.creations.len()));
         let (mut made, mut budget): (BTreeSet<Acl>, _) = (BTreeSet::new(), RequestBudget::default());
-        // The rules of a resource are collected only once: it may have many, and a request may name it many times.
-        let mut known: BTreeMap<ResourcePattern, BTreeSet<&AclRule>> = BTreeMap::new();
         let older = self.image.brokers().find(|broker| !broker.features.contains_key(ACL_NETWORKS_FEATURE));
         let older = older.map(|broker| broker.id);
         let mut add = |acl: Acl| -> Result<(), Refusal> {
@@ -41,9 +39,7 @@ impl Controller<'_> {
                 );
                 return Err((ErrorCode::UnsupportedVersion, text));
             }
-            let gather = || self.image.acls().rules_with(&acl.resource);
-            let rules = known.entry(acl.resource.clone()).or_insert_with(gather);
-            if !rules.contains(&acl.rule) && !made.contains(&acl) {
+            if !self.image.acls().contains(&acl) && !made.contains(&acl) {
                 records.extend(budget.charge(vec![acl_record(self.new_acl_id(context), acl.clone())])?);
                 made.insert(acl);
             }

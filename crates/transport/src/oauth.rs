@@ -43,6 +43,8 @@ pub struct GrantedTokens {
     pub refresh_token: Option<Secret>,
     /// The lifetime of the access token, if the provider has stated it.
     pub lifetime: Option<Duration>,
+    /// The granted scopes. A provider need not state them if they are the requested ones.
+    pub scope: Option<String>,
 }
 
 impl OAuthClient {
@@ -95,6 +97,7 @@ impl GrantedTokens {
             access_token: token("access_token").or_else(|| token("id_token"))?,
             id_token: token("id_token"),
             refresh_token: token("refresh_token"),
+            scope: body["scope"].as_str().map(str::to_owned),
             lifetime: seconds.map(Duration::from_secs),
         })
     }

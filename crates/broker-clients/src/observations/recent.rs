@@ -112,7 +112,7 @@ impl<T> Recent<T> {
     ) -> Option<R> {
         let entry = self.entries.entry(self.hasher.hash_one((sender, about))).or_try_insert_with(|| {
             let one_more = |count| (count < self.count_max).then_some(count + 1);
-            self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more)?;
+            self.count.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more)?;
             let client = self.hasher.hash_one(sender.client());
             let owners = [client, self.hasher.hash_one((client, sender.client_id, sender.host))];
             Ok::<_, usize>(Entry { sender: sender.owned(), noted_ms: now_ms, value: new(), owners })

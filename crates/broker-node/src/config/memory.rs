@@ -1,16 +1,16 @@
 //! Fits the budgets that are not set into a memory limit. They all shrink by the same factor.
 //!
-//! A budget only refuses growth, so that stored state loads whatever its size. Nothing shrinks that would forget what matters, such as
-//! idempotent producers, or that bounds a single request or response.
+//! A budget only refuses growth, so that stored state loads whatever its size. Nothing shrinks that bounds a single request or response.
 
 use ottla_cluster::config::Layers;
 use ottla_cluster::config::keys::broker;
 
 use super::{BrokerConfig, QUEUED_REQUEST_BYTES_DEFAULT, Reader};
 use crate::limits::{
-    BUDGETS_MEMORY_PERCENT, BUDGETS_PERCENT_MIN, FETCH_SESSIONS_BYTES_MAX, OBSERVATIONS_BYTES_MAX,
-    REGISTRY_BODIES_BYTES_MAX, SHARE_PARTITIONS_BYTES_MAX, SHARE_SESSIONS_BYTES_MAX, SHARE_STATE_BYTES_MAX,
-    TIERED_FILES_BYTES_MAX, TIERED_RANGES_BYTES_MAX,
+    BUDGETS_MEMORY_PERCENT, BUDGETS_PERCENT_MIN, CONSOLE_BYTES_MAX, FETCH_SESSIONS_BYTES_MAX,
+    OBSERVATIONS_BYTES_MAX, PRODUCER_BYTES, PRODUCERS_BYTES_MAX, REGISTRY_BODIES_BYTES_MAX,
+    SHARE_PARTITIONS_BYTES_MAX, SHARE_SESSIONS_BYTES_MAX, SHARE_STATE_BYTES_MAX, TIERED_FILES_BYTES_MAX,
+    TIERED_RANGES_BYTES_MAX,
 };
 
 impl BrokerConfig {
@@ -60,6 +60,11 @@ impl BrokerConfig {
         self.budget(SHARE_STATE_BYTES_MAX).max(self.groups.bytes_max)
     }
 
+    /// How many states of idempotent producers all partitions keep. Twice as many are kept if they have written recently.
+    pub fn producers_max(&self) -> usize {
+        self.budget(PRODUCERS_BYTES_MAX) / PRODUCER_BYTES / 2
+    }
+
     /// The limit of the log cleaner's table. Unlike the other budgets, it can be set at run time.
     pub(super) fn cleaner_table_bytes_max(&self, layers: &Layers<'_>) -> u64 {
         let key = broker::LOG_CLEANER_DEDUPE_BUFFER_SIZE;
@@ -101,6 +106,8 @@ impl BrokerConfig {
             // Waiting fetches have as much as the sessions.
             self.budget(2 * FETCH_SESSIONS_BYTES_MAX),
             self.budget(SHARE_SESSIONS_BYTES_MAX + SHARE_PARTITIONS_BYTES_MAX),
+            self.budget(PRODUCERS_BYTES_MAX),
+            if self.console.enable { self.budget(CONSOLE_BYTES_MAX) } else { 0 },
             self.by_memory(OBSERVATIONS_BYTES_MAX),
             tiered.unwrap_or(0),
         ];

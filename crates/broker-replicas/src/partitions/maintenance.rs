@@ -2,24 +2,22 @@
 //! broker without data does nothing.
 
 pub mod clock_file;
+pub mod producers;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use ottla_broker_clients::clock::now_ms;
-use ottla_broker_clients::metrics::budgets::{Level, Limit};
 use ottla_broker_node::config::effective::DynamicConfig;
 use ottla_broker_node::limits::PERIOD_MIN;
 use ottla_partition::Partition;
 use ottla_partition::partition::SyncUrgency;
 use ottla_storage::log::ResumeThreshold;
-use ottla_storage::producers::ACTIVE_MS;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::PRODUCERS_MAX;
 use crate::partitions::Partitions;
 use crate::partitions::cleaner;
 use crate::partitions::{recovery, repair, scrubber};
@@ -41,9 +39,7 @@ const SYNCS_TICK: Duration = Duration::from_secs(2);
 #[inline]
 pub fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<JoinHandle<()>> {
     clock_file::restore(&partitions.logs);
-    let (config, producers) = (&partitions.config, Arc::new(AtomicU64::new(0)));
-    let level = |count: &AtomicU64| Level::of(count.load(Ordering::Relaxed), PRODUCERS_MAX as u64);
-    partitions.metrics.budgets.watch_part(Limit::PRODUCERS, &producers, level);
+    let config = &partitions.config;
     let (recovered, removed_at_ms) = (partitions.clone(), AtomicI64::new(now_ms()));
     let (checked, stop_checking) = (partitions.clone(), stop.clone());
     vec![
@@ -59,9 +55,7 @@ pub fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> Vec<Join
         tokio::spawn(tick_syncs(partitions.clone(), stop.clone())),
         every(REMOVAL_CHECK, partitions, stop, move |partitions| remove_deleted(partitions, &removed_at_ms)),
         every(config.producer_id_expiration_check_interval, partitions, stop, expire_producers),
-        every(REMOVAL_CHECK, partitions, stop, move |partitions| {
-            producers.store(bound_producers(partitions, PRODUCERS_MAX) as u64, Ordering::Relaxed);
-        }),
+        producers::start(partitions, stop),
         tokio::spawn(flush_by_time(partitions.clone(), stop.clone())),
         tokio::spawn(flush_noted(partitions.clone(), stop.clone())),
         tokio::spawn(clock_file::run(partitions.clone(), stop.clone())),
@@ -202,60 +196,6 @@ pub fn expire_producers(partitions: &Partitions) {
             partition.retention().expire_producers(time.now_ms - time.delay_ms(silent_ms), silent_ms);
         }
     }
-}
-
-/// Forgets producers while all partitions together remember more than `count_max`. Each partition has a limit of its own, but a client with
-/// many partitions could reach it in all of them. So the partitions that remember most forget some, and the others lose none. Recently
-/// active producers are forgotten only beyond twice `count_max`. Returns how many there were before.
-pub fn bound_producers(partitions: &Partitions, count_max: usize) -> usize {
-    let counts = producer_counts(partitions);
-    let sum = counts.iter().sum();
-    if forget_beyond(partitions, counts, count_max, now_ms() - ACTIVE_MS).is_some()
-        && let Some(forgotten) =
-            forget_beyond(partitions, producer_counts(partitions), 2 * count_max, i64::MAX)
-    {
-        tracing::warn!(
-            forgotten,
-            "too many idempotent producers: the state of some was discarded, so that records which they send again may be duplicated"
-        );
-    }
-    sum
-}
-
-fn producer_counts(partitions: &Partitions) -> Vec<usize> {
-    let count = |(_, partition): (i32, &Arc<Partition>)| partition.with_open_log(|log| log.producers().len());
-    partitions.topics.all().iter().flat_map(|topic| topic.partitions()).filter_map(count).collect()
-}
-
-/// Forgets producers beyond `count_max`, except those that have written since `before_ms`. Returns how many; `None` if there were not more.
-fn forget_beyond(
-    partitions: &Partitions,
-    counts: Vec<usize>,
-    count_max: usize,
-    before_ms: i64,
-) -> Option<usize> {
-    let each_max = bound_of_each(counts, count_max)?;
-    let topics = partitions.topics.all();
-    let forgotten = topics
-        .iter()
-        .flat_map(|topic| topic.partitions())
-        .filter_map(|(_, partition)| partition.retention().bound_producers(each_max, before_ms));
-    Some(forgotten.sum())
-}
-
-/// The limit for each, with which all together have at most `sum_max`; `None` if they do not have more anyway.
-fn bound_of_each(mut counts: Vec<usize>, sum_max: usize) -> Option<usize> {
-    counts.sort_unstable();
-    let mut left = sum_max;
-    for (index, count) in counts.iter().enumerate() {
-        // What the smaller ones do not need is left for the others.
-        let share = left / (counts.len() - index);
-        if *count > share {
-            return Some(share);
-        }
-        left -= count;
-    }
-    None
 }
 
 /// Syncs partitions for which nobody waits, some time after they were written to. Sleeps while there are none.

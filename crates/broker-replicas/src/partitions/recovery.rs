@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::disks::logs::Logs;
 use crate::partitions::Partitions;
+use crate::partitions::maintenance::producers::Recovered;
 use crate::partitions::topics::Topics;
 
 /// How often a long recovery logs its progress.
@@ -32,14 +33,20 @@ pub fn set_aside_strays(logs: &Logs, image: &MetadataImage, me: BrokerId) {
 
 /// Opens every log of the directories that were not closed in order. A log that cannot be opened is reported by its partition and stays
 /// offline, while the others are opened. Blocks until all are done.
-pub fn run(topics: &Topics, logs: &Logs, image: &MetadataImage, threads_per_directory: usize) {
+pub fn run(
+    topics: &Topics,
+    logs: &Logs,
+    image: &MetadataImage,
+    threads_per_directory: usize,
+    producers_max: usize,
+) {
     let per_directory: Vec<Vec<Arc<Partition>>> = logs
         .unclean()
         .into_iter()
         .map(|names| names.iter().filter_map(|name| served(topics, image, name)).collect())
         .collect();
     logs.sync_unrecovered();
-    open_all(&per_directory, threads_per_directory);
+    open_all(&per_directory, threads_per_directory, producers_max);
 }
 
 /// Opens the logs without other replicas that seem to lack segments, so that the loss is reported before a client uses them. Logs with
@@ -58,7 +65,7 @@ pub(super) fn open_suspects(partitions: &Partitions, stop: &CancellationToken) {
     }
 }
 
-fn open_all(per_directory: &[Vec<Arc<Partition>>], threads_per_directory: usize) {
+fn open_all(per_directory: &[Vec<Arc<Partition>>], threads_per_directory: usize, producers_max: usize) {
     let total: usize = per_directory.iter().map(Vec::len).sum();
     if total == 0 {
         return;
@@ -66,11 +73,12 @@ fn open_all(per_directory: &[Vec<Arc<Partition>>], threads_per_directory: usize)
     tracing::info!(partitions = total, "recovering logs: the last shutdown was not clean");
     let started = Instant::now();
     let done = AtomicUsize::new(0);
-    let told = Mutex::new(started);
+    let (told, producers) = (Mutex::new(started), Recovered::new(producers_max, total));
     let recover = |partition: &Partition| {
         if let Err(error) = partition.open_now(now_ms()) {
             tracing::debug!(partition = %partition.key(), %error, "cannot recover a log");
         }
+        producers.add(partition);
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
         let mut told = told.lock().expect("nobody panics while it is held");
         if told.elapsed() >= PROGRESS {
@@ -185,7 +193,7 @@ mod tests {
                 Partition::new(key, BrokerId(1), settings.clone(), meeting.clone(), meeting.clone())
             };
             let all: Vec<Vec<_>> = (0..directories).map(|_| (0..5).map(partition).collect()).collect();
-            open_all(&all, threads);
+            open_all(&all, threads, 1000);
             assert_eq!(*meeting.present.lock().unwrap(), (0, directories * threads));
             assert!(all.iter().flatten().all(|partition| partition.failure().is_some()));
         }

@@ -247,7 +247,7 @@ impl Broker {
     /// this.
     #[cfg(test)]
     pub(crate) fn bound_producers(&self, count_max: usize) {
-        maintenance::bound_producers(&self.state.partitions, count_max);
+        maintenance::producers::bound(&self.state.partitions, count_max);
     }
 
     /// Hands leadership over, stops accepting connections, finishes outstanding requests, then syncs and closes the logs.
@@ -378,7 +378,7 @@ async fn recover(state: &State, reconciler: Arc<Reconciler>) -> anyhow::Result<(
         recovery::set_aside_strays(logs, &image, me);
         logs.tell_moved(&image, me);
         let threads = DynamicConfig::resolve(config, &image).recovery_threads_per_dir;
-        recovery::run(topics, logs, &image, threads);
+        recovery::run(topics, logs, &image, threads, config.producers_max());
     };
     tokio::task::spawn_blocking(recover).await.context("recovery panicked")?;
     state.groups.start();

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use ottla_broker_node::config::{BrokerConfig, SecurityProtocol};
+use ottla_broker_node::limits::CONSOLE_BYTES_MAX;
 use ottla_broker_services::security::authentication::has_groups;
 use ottla_cluster::config::keys::broker;
-use ottla_console::{Admission, Client, Console, HTTP_LIMITS, SignOn, Tls, TokenLogin};
+use ottla_console::{Admission, Client, Console, HTTP_LIMITS, SignOn, Tls, TokenLogin, within_budget};
 use ottla_process::config::{Mechanism, OAuthConfig};
 use ottla_process::http::{self, HttpServer};
 use ottla_process::runner::descriptors_max;
@@ -162,7 +163,7 @@ fn console(config: &BrokerConfig, http: SocketAddr, bound: &[SocketAddr]) -> Opt
         format!("{host}:{port}")
     });
 
-    let mut client = Client::options(&own.to_string());
+    let mut client = within_budget(Client::options(&own.to_string()), config.budget(CONSOLE_BYTES_MAX));
     if listener.protocol.is_encrypted() {
         client = client.tls(settings.authorities.iter().fold(Tls::new(), Tls::authorities));
         // That is the name in its certificate.

@@ -371,7 +371,8 @@ impl Assignment {
                     bytes.clone(),
                     data.aborted_transactions,
                     rules,
-                );
+                )
+                .limited_by(&options.client);
                 if let Some((next, epoch)) = batches.end() {
                     state.fetch_offset = Some(next);
                     state.fetched_epoch = epoch;

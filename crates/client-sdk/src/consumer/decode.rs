@@ -33,6 +33,9 @@ pub(crate) struct FetchedBatches {
     filter: AbortedFilter,
     /// Stands in for the batches: the offset after a gap that has not been returned yet, and a leader epoch for it.
     gap_end: Option<(i64, i32)>,
+    batch_bytes_max: usize,
+    /// The last error was that the next batch is larger than that.
+    is_oversized: bool,
 }
 
 impl FetchedBatches {
@@ -54,7 +57,20 @@ impl FetchedBatches {
             check_crcs,
             filter: AbortedFilter::new(aborted),
             gap_end: None,
+            batch_bytes_max: usize::MAX,
+            is_oversized: false,
         }
+    }
+
+    pub fn limited_by(self, client: &crate::Client) -> FetchedBatches {
+        FetchedBatches { batch_bytes_max: client.batch_bytes_max(), ..self }
+    }
+
+    /// If [`FetchedBatches::next_batch`] has failed because of the batch's size, skips the batch and returns its offsets.
+    pub fn skip_oversized(&mut self) -> Option<std::ops::Range<i64>> {
+        let header = BatchHeader::parse(&self.bytes[self.at..]).ok().filter(|_| self.is_oversized)?;
+        (self.at, self.is_oversized) = (self.at + header.size_bytes(), false);
+        Some(header.base_offset.0..header.next_offset().0)
     }
 
     /// A gap that is returned like a batch without records, with this next offset and leader epoch.
@@ -111,7 +127,10 @@ impl FetchedBatches {
                 Ok(Some((next, epoch)))
             }
             // From any lower offset this batch would be fetched again.
-            Err(error) => Err(self.corrupt(base, format!("{error}; the next one begins at offset {next}"))),
+            Err(error) => {
+                self.is_oversized = matches!(error, BatchError::DecompressLimit { .. });
+                Err(self.corrupt(base, format!("{error}; the next one begins at offset {next}")))
+            }
         }
     }
 
@@ -134,7 +153,15 @@ impl FetchedBatches {
                 return Ok(Some(header.last_offset().0));
             }
             let mut records = VecDeque::new();
-            decode(&self.topic, self.partition, header, payload, position, &mut records)?;
+            decode(
+                &self.topic,
+                self.partition,
+                header,
+                payload,
+                position,
+                self.batch_bytes_max,
+                &mut records,
+            )?;
             if let Some(last) = records.back() {
                 return Ok(Some(last.offset()));
             }
@@ -153,7 +180,7 @@ impl FetchedBatches {
             header.verify_crc(&payload)?;
         }
         if self.is_shown(&header, &payload)? && header.next_offset().0 > position {
-            decode(&self.topic, self.partition, header, payload, position, out)?;
+            decode(&self.topic, self.partition, header, payload, position, self.batch_bytes_max, out)?;
         }
         Ok(())
     }
@@ -179,9 +206,17 @@ fn decode(
     mut header: BatchHeader,
     payload: Bytes,
     position: i64,
+    bytes_max: usize,
     out: &mut VecDeque<ConsumerRecord>,
 ) -> Result<(), BatchError> {
-    let limit = DecompressLimit::STORED;
+    let overhead = usize::try_from(header.records_count).unwrap_or(0) * size_of::<ConsumerRecord>();
+    let Some(left) = bytes_max.checked_sub(overhead).filter(|left| *left >= payload.len()) else {
+        return Err(BatchError::DecompressLimit { limit_bytes: bytes_max as u64 });
+    };
+    let limit = DecompressLimit {
+        bytes_max: DecompressLimit::STORED.bytes_max.min(left as u64),
+        ..DecompressLimit::STORED
+    };
     let bytes = match header.attributes.compression()? {
         CompressionType::None => payload,
         codec => {

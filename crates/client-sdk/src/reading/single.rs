@@ -55,6 +55,11 @@ impl Fetched {
         let decoded = self.batches.next_batch(self.offsets.start, &mut records)?;
         Ok(decoded.map(|(next, _)| (records.into(), next)))
     }
+
+    /// After an error of [`Fetched::next_batch`], skips the batch if it is only too large, and returns its offsets.
+    pub fn skip_oversized(&mut self) -> Option<Range<i64>> {
+        self.batches.skip_oversized()
+    }
 }
 
 impl SingleFetcher {
@@ -147,7 +152,7 @@ impl SingleFetcher {
         let (start, batches) = match content {
             ReadContent::Batches(bytes, aborted) => {
                 let start = BatchHeader::parse(&bytes).map_or(*offset, |header| header.base_offset.0);
-                (start, FetchedBatches::new(key, 0, bytes, Some(aborted), rules))
+                (start, FetchedBatches::new(key, 0, bytes, Some(aborted), rules).limited_by(&self.client))
             }
             ReadContent::GapUntil(until) => (*offset, FetchedBatches::of_gap(key, 0, (until, -1))),
             ReadContent::Nothing => (*offset, FetchedBatches::new(key, 0, Default::default(), None, rules)),

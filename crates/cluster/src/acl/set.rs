@@ -1,9 +1,11 @@
-//! All access control entries, indexed by resource.
+//! All access control entries, indexed by resource. The maps are persistent, so the image after a change shares nearly all of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use ottla_protocol::ids::Uuid;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::{Operation, PatternType, Permission, ResourceType, WILDCARD};
 
@@ -65,20 +67,21 @@ impl AclRef<'_> {
     }
 }
 
-type RulesByName = BTreeMap<String, BTreeMap<Uuid, AclRule>>;
+type Rules = RedBlackTreeSetSync<(Arc<AclRule>, Uuid)>;
+type RulesByName = RedBlackTreeMapSync<String, Rules>;
 
 /// The entries of a cluster, each with its id in the metadata log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acls {
     by_resource: BTreeMap<(ResourceType, PatternType), RulesByName>,
-    by_id: BTreeMap<Uuid, ResourcePattern>,
+    by_id: RedBlackTreeMapSync<Uuid, (ResourcePattern, Arc<AclRule>)>,
 }
 
 impl Acls {
     /// How many there are.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.by_id.len()
+        self.by_id.size()
     }
 
     /// Whether there is none.
@@ -93,39 +96,43 @@ impl Acls {
         self.by_id.contains_key(id)
     }
 
-    /// The rules of the entries for exactly this resource pattern.
+    /// Whether there is such an entry, with any id.
     #[must_use]
-    pub fn rules_with(&self, resource: &ResourcePattern) -> BTreeSet<&AclRule> {
+    pub fn contains(&self, Acl { resource, rule }: &Acl) -> bool {
         let by_name = self.by_resource.get(&(resource.resource_type, resource.pattern_type));
         let rules = by_name.and_then(|by_name| by_name.get(&resource.name));
-        rules.into_iter().flat_map(BTreeMap::values).collect()
+        let next = rules.and_then(|rules| rules.range((Arc::new(rule.clone()), Uuid::ZERO)..).next());
+        next.is_some_and(|(other, _)| **other == *rule)
     }
 
     /// Adds an entry; one with the same id is replaced.
-    pub fn insert(&mut self, id: Uuid, acl: Acl) {
+    pub fn insert(&mut self, id: Uuid, Acl { resource, rule }: Acl) {
         self.remove(&id);
-        let key = (acl.resource.resource_type, acl.resource.pattern_type);
-        let by_name = self.by_resource.entry(key).or_default();
-        by_name.entry(acl.resource.name.clone()).or_default().insert(id, acl.rule);
-        self.by_id.insert(id, acl.resource);
+        let by_name = self.by_resource.entry((resource.resource_type, resource.pattern_type)).or_default();
+        let rule = Arc::new(rule);
+        match by_name.get_mut(&resource.name) {
+            Some(rules) => rules.insert_mut((rule.clone(), id)),
+            None => by_name.insert_mut(resource.name.clone(), Rules::from_iter([(rule.clone(), id)])),
+        }
+        self.by_id.insert_mut(id, (resource, rule));
     }
 
     /// Removes an entry. Returns whether it existed.
     pub fn remove(&mut self, id: &Uuid) -> bool {
-        let Some(resource) = self.by_id.remove(id) else { return false };
+        let Some((resource, rule)) = self.by_id.get(id) else { return false };
         let key = (resource.resource_type, resource.pattern_type);
         if let Some(by_name) = self.by_resource.get_mut(&key) {
             if let Some(rules) = by_name.get_mut(&resource.name) {
-                rules.remove(id);
+                rules.remove_mut(&(rule.clone(), *id));
                 if rules.is_empty() {
-                    by_name.remove(&resource.name);
+                    by_name.remove_mut(&resource.name);
                 }
             }
             if by_name.is_empty() {
                 self.by_resource.remove(&key);
             }
         }
-        true
+        self.by_id.remove_mut(id)
     }
 
     /// All entries, ordered by resource.
@@ -141,7 +148,13 @@ impl Acls {
         };
         self.by_resource.iter().flat_map(move |(&(resource_type, pattern_type), by_name)| {
             by_name.range::<str, _>(names).flat_map(move |(name, rules)| {
-                rules.iter().map(move |(&id, rule)| AclRef { id, resource_type, pattern_type, name, rule })
+                rules.iter().map(move |(rule, id)| AclRef {
+                    id: *id,
+                    resource_type,
+                    pattern_type,
+                    name,
+                    rule,
+                })
             })
         })
     }
@@ -162,7 +175,7 @@ impl Acls {
             name,
             until: Some(Bound::Included(name)),
         });
-        own.into_iter().chain(every).chain(prefixed).flat_map(BTreeMap::values)
+        own.into_iter().chain(every).chain(prefixed).flatten().map(|(rule, _)| &**rule)
     }
 
     /// All rules for resources of a type, with their names or prefixes.
@@ -172,7 +185,7 @@ impl Acls {
         pattern_type: PatternType,
     ) -> impl Iterator<Item = (&str, &AclRule)> {
         let by_name = self.by_resource.get(&(resource_type, pattern_type)).into_iter().flatten();
-        by_name.flat_map(|(name, rules)| rules.values().map(move |rule| (name.as_str(), rule)))
+        by_name.flat_map(|(name, rules)| rules.iter().map(move |(rule, _)| (name.as_str(), &**rule)))
     }
 }
 
@@ -185,7 +198,7 @@ struct PrefixMatches<'a> {
 }
 
 impl<'a> Iterator for PrefixMatches<'a> {
-    type Item = &'a BTreeMap<Uuid, AclRule>;
+    type Item = &'a Rules;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {

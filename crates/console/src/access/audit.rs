@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::audit::{self, Event, KINDS, Query};
 use ottla_admin::times::parse_timestamp_in_utc;
 use ottla_client_sdk::ErrorCode;
@@ -23,7 +23,7 @@ pub(super) async fn list(visit: Visit) -> Page {
         .subtitle(html! { "Changes to the cluster, denied requests and authentications, newest first." })
 }
 
-fn filters(visit: &Visit) -> Markup {
+fn filters(visit: &Visit) -> Html {
     let typed = &visit.query;
     html! {
         form.toolbar.even method="get" action=(visit.link("/audit", &[])) {
@@ -63,7 +63,7 @@ fn query(typed: &Fields) -> Result<Query, Failure> {
     Ok(query)
 }
 
-async fn results(visit: &Visit) -> Result<Markup, Failure> {
+async fn results(visit: &Visit) -> Result<Html, Failure> {
     let query = query(&visit.query)?;
     let trail = match audit::search(&visit.client, &query, Some(SEARCH_TIME_MAX)).await {
         Ok(trail) => trail,
@@ -98,7 +98,7 @@ async fn results(visit: &Visit) -> Result<Markup, Failure> {
     })
 }
 
-fn row(visit: &Visit, event: &Event) -> Markup {
+fn row(visit: &Visit, event: &Event) -> Html {
     let resources: Vec<String> = event.resources.iter().map(|resource| resource.label()).collect();
     html! {
         tr data-event=(event.event) {
@@ -136,7 +136,7 @@ fn tone(result: &str) -> Tone {
 }
 
 /// Each `TYPE:NAME` as a link to all of its events. A list may end with `and 12 more`.
-fn filter_links(visit: &Visit, filter: &str, values: &[String]) -> Markup {
+fn filter_links(visit: &Visit, filter: &str, values: &[String]) -> Html {
     let links = |values: &[String]| {
         html! {
             @for value in values {

@@ -1,7 +1,7 @@
 //! Client quotas.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::principals::check_quota_entity;
 use ottla_admin::units::{bytes_text, parse_bytes, per_second};
 use ottla_client_sdk::{Quota, QuotaEntity, QuotaKey, QuotaName};
@@ -30,7 +30,7 @@ pub(super) async fn list(visit: Visit) -> Page {
         .subtitle(html! { "Each broker throttles clients that exceed these rates." })
 }
 
-fn table(visit: &Visit, quotas: &[Quota]) -> Markup {
+fn table(visit: &Visit, quotas: &[Quota]) -> Html {
     let table = Table::new(visit, ["User", "Client id", "Address", "Quota", "#Limit", ""]);
     let mut listing =
         Listing::new(table, quotas.iter().collect(), |one| format!("{} {}", one.entity, one.key.name()));
@@ -58,7 +58,7 @@ fn table(visit: &Visit, quotas: &[Quota]) -> Markup {
     }
 }
 
-fn row(visit: &Visit, quota: &Quota) -> Markup {
+fn row(visit: &Visit, quota: &Quota) -> Html {
     let Quota { entity, key, value, .. } = quota;
     let names = [&entity.user, &entity.client_id, &entity.ip];
     let mut fields = vec![("key", key.name())];

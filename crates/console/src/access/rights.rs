@@ -1,7 +1,7 @@
 //! Access control entries (ACLs).
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::acls;
 use ottla_client_sdk::{Acl, AclFilter, ErrorCode, Operation, PatternType, Permission, ResourceType};
 
@@ -49,7 +49,7 @@ fn read(form: &Fields) -> Result<Acl, Failure> {
     Ok(acl.from_host(form.get("host").unwrap_or("*")))
 }
 
-fn table(visit: &Visit, acls: &[Acl]) -> Markup {
+fn table(visit: &Visit, acls: &[Acl]) -> Html {
     let table = Table::new(visit, ["Principal", "Permission", "Operation", "Type", "Resource", "Host", ""]);
     let mut listing =
         Listing::new(table, acls.iter().collect(), |acl| fields_of(acl).map(|(_, value)| value).join(" "));

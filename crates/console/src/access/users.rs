@@ -1,7 +1,7 @@
 //! The users that log in with SCRAM.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::principals::check_new_user;
 use ottla_client_sdk::{ScramMechanism, User};
 
@@ -22,7 +22,7 @@ pub(super) async fn list(visit: Visit) -> Page {
         .subtitle(html! { "Users with SCRAM credentials. Users that authenticate with PLAIN, OAuth or a certificate are not stored in the cluster." })
 }
 
-fn table(visit: &Visit, users: &[User]) -> Markup {
+fn table(visit: &Visit, users: &[User]) -> Html {
     let table = Table::new(visit, ["User", "Mechanisms", "", ""]);
     let mut listing = Listing::new(table, users.iter().collect(), |user| user.name.clone());
     listing.sort(|user| {

@@ -1,7 +1,7 @@
 //! The page of one broker: its version, its disks and its settings.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::brokers::Software;
 use ottla_admin::units::{bytes_text, count_text};
 use ottla_client_sdk::{Feature, LogDirectory};
@@ -64,7 +64,7 @@ fn size(bytes: Option<i64>) -> String {
     bytes.map_or(format::UNKNOWN.to_owned(), bytes_text)
 }
 
-fn disks(visit: &Visit, id: i32, directories: &[LogDirectory]) -> Markup {
+fn disks(visit: &Visit, id: i32, directories: &[LogDirectory]) -> Html {
     let headers = ["Log directory", "State", "#Replicas", "#Size", "#Free", "#Capacity", "#Used"];
     let table = Table::named(visit, "disks", headers);
     let mut disks: Vec<_> = directories.iter().filter(|directory| directory.broker == id).collect();
@@ -116,7 +116,7 @@ fn percent_full(disk: &LogDirectory) -> Option<i64> {
     Some((100.0 * (1.0 - usable as f64 / total as f64)).round() as i64)
 }
 
-fn features(visit: &Visit, mut features: Vec<Feature>) -> Markup {
+fn features(visit: &Visit, mut features: Vec<Feature>) -> Html {
     let table = Table::named(visit, "features", ["Feature", "#Finalized level", "#Supported levels"]);
     table.sort(&mut features, |one| {
         [one.name.as_str().into(), one.finalized.map(i64::from).into(), i64::from(one.supported.1).into()]

@@ -1,6 +1,6 @@
 //! Shows what uses the brokers' disks.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::disks::{DiskActivity, Source};
 use ottla_admin::lookups::PATIENCE;
 use ottla_admin::omissions;
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::page::{self, Tone};
 
 /// A notice for each disk that limits clients.
-pub(crate) fn notices(disks: &[DiskActivity]) -> Markup {
+pub(crate) fn notices(disks: &[DiskActivity]) -> Html {
     html! {
         @for disk in disks.iter().filter(|disk| disk.saturated_by().is_some()) {
             (page::notice(tone(disk), html! { strong { "Saturated disk" } ": " (disk.to_string()) "." }))
@@ -20,18 +20,18 @@ pub(crate) fn notices(disks: &[DiskActivity]) -> Markup {
 }
 
 /// The card for the page of a broker. It is empty if the broker does not report its disks.
-pub(super) async fn card(admin: &Admin, broker: &Broker) -> Markup {
+pub(super) async fn card(admin: &Admin, broker: &Broker) -> Html {
     match timeout(PATIENCE, DiskActivity::ask(admin, broker)).await {
         Ok(Ok(disks)) => html! { @if !disks.is_empty() { (page::card("Disk activity", table(&disks))) } },
         Ok(Err(error)) => page::error(&error),
         Err(_elapsed) => {
             omissions::report("disk activity is unknown, because the broker did not respond in time");
-            Markup::default()
+            Html::default()
         }
     }
 }
 
-fn table(disks: &[DiskActivity]) -> Markup {
+fn table(disks: &[DiskActivity]) -> Html {
     let rows = html! {
         @for disk in disks {
             tr {

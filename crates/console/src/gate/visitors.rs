@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use ottla_client_sdk::{OAuthLogin, SaslMechanism};
 
-use super::{Arrival, Gate, Progress, read_form, stale_form};
+use super::{Arrival, Gate, Progress, stale_form};
 use crate::cookies::Kind;
 use crate::guard::Rejection;
 use crate::page::Failure;
@@ -94,7 +94,7 @@ impl Gate {
         if !request.changes {
             return Ok(Break(form.page(&Fields::default(), problem.as_ref()).into_response()));
         }
-        let entered = read_form(std::mem::take(body), LOGIN_BYTES_MAX).await?;
+        let (entered, _memory) = self.forms.read(std::mem::take(body), LOGIN_BYTES_MAX).await?;
         let _turn = self.logins.acquire().await.expect("it is never closed");
         Ok(Break(match form.log_in(&self.console, &entered).await {
             Ok(session) => {
@@ -182,18 +182,25 @@ impl Gate {
         body: Body,
         progress: &mut Progress,
     ) -> Result<Response, Failure> {
-        let form = read_form(body, LOGIN_BYTES_MAX).await?;
+        let (form, _memory) = self.forms.read(body, LOGIN_BYTES_MAX).await?;
         if !request.headers.contains_key("origin") && !is_same_secret(&session.form_token, form.text("csrf"))
         {
             return Err(stale_form());
         }
         self.sessions.remove(session);
         progress.session = None;
+        let mut end_session = None;
         if let Origin::SignOn(grant) = &session.origin {
+            end_session = grant.end_session_url();
             grant.clone().revoke().await;
         }
         progress.cookies.push(request.cookies.delete(&request.cookies.name(Kind::Session)));
         self.remember_logout(request, progress);
+        // After a redirect, no broker would have the ID token for the link.
+        if let (Some(_), Admission::Login { passwords, .. }) = (&end_session, &self.console.admission) {
+            let form = login::Form { end_session, ..self.login_form(passwords, request) };
+            return Ok(form.page(&Fields::default(), None).into_response());
+        }
         Ok(request.redirect("/"))
     }
 }

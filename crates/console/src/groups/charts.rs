@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::history::{History, Kind, Measure, Query, Subject};
 use ottla_admin::lag::{ConsumedPartition, Lag};
 use ottla_admin::times;
@@ -37,7 +37,7 @@ impl Memory {
     }
 }
 
-pub(super) async fn cards(visit: &Visit, id: &str, partitions: &[ConsumedPartition]) -> Markup {
+pub(super) async fn cards(visit: &Visit, id: &str, partitions: &[ConsumedPartition]) -> Html {
     let topics: BTreeSet<&str> = partitions.iter().map(|one| one.place.topic.as_str()).collect();
     let topics = Vec::from_iter(topics);
     let (kinds, series_count): (&[Kind], _) = match partitions.len() {
@@ -89,7 +89,7 @@ pub(super) async fn cards(visit: &Visit, id: &str, partitions: &[ConsumedPartiti
 }
 
 /// `why` says what is missing if the lag is unknown.
-fn card(title: &str, unit: Unit, now: Lag, mut series: Series, why: &str) -> Markup {
+fn card(title: &str, unit: Unit, now: Lag, mut series: Series, why: &str) -> Html {
     match now {
         Lag::Unknown => return page::card(title, page::empty("Unknown", why)),
         Lag::AtLeast(_) => series.name += ", at least",

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lag::{self, ConsumedPartition, Lag, TIMED_PARTITIONS_MAX};
 use ottla_admin::lookups::{Lookups, PATIENCE, briefly};
 use ottla_admin::names;
@@ -69,7 +69,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     Ok(page.actions(actions).refresh(REFRESH_SECONDS))
 }
 
-async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>, has_findings: bool) -> Markup {
+async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>, has_findings: bool) -> Html {
     let why = match described {
         Ok(why) => why,
         Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) && has_findings => {
@@ -129,7 +129,7 @@ async fn details(visit: &Visit, id: &str, described: Result<&Why, &Error>, has_f
     }
 }
 
-fn members(visit: &Visit, group: &DescribedGroup) -> Markup {
+fn members(visit: &Visit, group: &DescribedGroup) -> Html {
     let table = Table::named(visit, "members", ["Client", "Member", "Host", "Assignment"]);
     let mut members: Vec<&GroupMember> = group.members.iter().collect();
     table.sort(&mut members, |member| {
@@ -162,7 +162,7 @@ fn members(visit: &Visit, group: &DescribedGroup) -> Markup {
     page::card("Members", content)
 }
 
-fn assignment(visit: &Visit, member: &GroupMember) -> Markup {
+fn assignment(visit: &Visit, member: &GroupMember) -> Html {
     const TOPICS_MAX: usize = 5;
     let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for place in &member.partitions {
@@ -187,7 +187,7 @@ fn ranges(mut indexes: Vec<i32>) -> String {
 }
 
 /// `partitions` are those of `why`, with their lags in time.
-fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -> Markup {
+fn partitions_card(visit: &Visit, why: &Why, partitions: &[ConsumedPartition]) -> Html {
     let group = &why.group;
     if partitions.is_empty() {
         return page::card(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::halted::{self, Halt};
 use ottla_admin::lookups::{PATIENCE, checked};
 use ottla_admin::omissions;
@@ -54,7 +54,7 @@ impl Marks {
         }
     }
 
-    pub fn cell(&self, group: &GroupListing) -> Markup {
+    pub fn cell(&self, group: &GroupListing) -> Html {
         let Some((tone, label, reason)) = self.halts.get(&group.id).map(look) else {
             return self.stuck.cell(group);
         };
@@ -67,11 +67,11 @@ impl Marks {
     }
 
     /// Nothing if no group needs attention.
-    pub fn notices(&self, visit: &Visit) -> Markup {
+    pub fn notices(&self, visit: &Visit) -> Html {
         html! { (self.stuck.notice(visit)) @for label in ["Blocked", "Stopped"] { (self.notice(visit, label)) } }
     }
 
-    fn notice(&self, visit: &Visit, label: &str) -> Markup {
+    fn notice(&self, visit: &Visit, label: &str) -> Html {
         let groups: Vec<_> = self.halts.iter().filter(|(_, halt)| look(halt).1 == label).collect();
         let word = label.to_lowercase();
         let content = html! {

@@ -1,6 +1,6 @@
 //! Whether a group gets further, and what has happened to it, as `ottla group why` shows them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::why::Finding;
 use ottla_admin::why::group::Surroundings;
 use ottla_admin::why::progress::{Progress, WatchedPartition, Why};
@@ -18,7 +18,7 @@ use crate::why::with_code;
 const EVENTS_MAX: usize = 10;
 
 /// What stands above a group's findings.
-pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
+pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> Html {
     let sentences = why.outlook().map(|outlook| outlook.sentences).unwrap_or_default();
     html! {
         (verdict(why, findings, around))
@@ -27,7 +27,7 @@ pub(super) fn notice(why: &Why, findings: &[Finding], around: &Surroundings) -> 
 }
 
 /// For a group without problems. It is green only if the group is known to be well.
-fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
+fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Html {
     let verdicts: Vec<_> = why.partitions.iter().map(|partition| why.verdict(partition)).collect();
     let with =
         |wanted| verdicts.iter().filter(move |(progress, _)| *progress == wanted).map(|(_, reason)| reason);
@@ -62,7 +62,7 @@ fn verdict(why: &Why, findings: &[Finding], around: &Surroundings) -> Markup {
     page::notice(tone, html! { strong { (title) } ": " (with_code(text)) "." })
 }
 
-pub(super) fn cell(why: &Why, partition: &WatchedPartition) -> Markup {
+pub(super) fn cell(why: &Why, partition: &WatchedPartition) -> Html {
     let (progress, reason) = why.verdict(partition);
     let tone = match progress {
         Progress::Moving | Progress::Done => Tone::Ok,
@@ -75,7 +75,7 @@ pub(super) fn cell(why: &Why, partition: &WatchedPartition) -> Markup {
 }
 
 /// The most recent first.
-pub(super) fn events(visit: &Visit, events: &[GroupEvent]) -> Markup {
+pub(super) fn events(visit: &Visit, events: &[GroupEvent]) -> Html {
     let table = Table::named(visit, "events", ["Time", "#Generation", "Event", "What happened"]);
     let mut events: Vec<_> = events.iter().rev().take(EVENTS_MAX).collect();
     table.sort(&mut events, |one| {

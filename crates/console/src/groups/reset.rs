@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use axum::response::{Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lag::{self, Committed};
 use ottla_admin::lookups::{Lookups, PATIENCE};
 use ottla_admin::offset_spec::OffsetSpec;
@@ -123,7 +123,7 @@ async fn plan(
     group: &DescribedGroup,
     known: &BTreeSet<TopicPartition>,
     committed: &Committed,
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     let target = parse_target(target_kind(&visit.query), visit.query.text("value"))?;
     let admin = visit.admin();
     let places = chosen_places(visit, known).await?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lookups::PATIENCE;
 use ottla_admin::why::stuck::{Status, Survey};
 use ottla_client_sdk::{Admin, GroupListing};
@@ -51,7 +51,7 @@ impl Stuck {
     }
 
     /// The state of a group. It is green only if the group keeps up.
-    pub fn cell(&self, group: &GroupListing) -> Markup {
+    pub fn cell(&self, group: &GroupListing) -> Html {
         let status = self.0.statuses.get(&group.id);
         let reason = status.and_then(Status::stuck_reason);
         let tone = match state(group) {
@@ -70,11 +70,11 @@ impl Stuck {
     }
 
     /// Nothing if no group is stuck.
-    pub fn notice(&self, visit: &Visit) -> Markup {
+    pub fn notice(&self, visit: &Visit) -> Html {
         let groups: Vec<_> =
             self.0.statuses.iter().filter_map(|(id, it)| Some((id, it.stuck_reason()?))).collect();
         if groups.is_empty() {
-            return Markup::default();
+            return Html::default();
         }
         page::notice(
             Tone::Warn,
@@ -115,9 +115,14 @@ mod tests {
             statuses: statuses.map(|(id, it)| (id.to_owned(), it)).into(),
             is_partial: false,
         });
-        assert!(stuck.cell(&slow).0.contains(">Falling behind<") && stuck.key(&slow) < stuck.key(&well));
-        assert!(stuck.cell(&well).0.contains("badge ok") && !stuck.words(&well).contains("stuck"));
-        let cell = stuck.cell(&held).0;
+        assert!(
+            stuck.cell(&slow).into_string().contains(">Falling behind<")
+                && stuck.key(&slow) < stuck.key(&well)
+        );
+        assert!(
+            stuck.cell(&well).into_string().contains("badge ok") && !stuck.words(&well).contains("stuck")
+        );
+        let cell = stuck.cell(&held).into_string();
         assert!(
             cell.contains(">Stuck<") && cell.contains("at offset 5") && !cell.contains("badge ok"),
             "{cell}"

@@ -21,8 +21,9 @@ const RENEWAL_PERIOD_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
 /// How long requests wait for a renewal while the old token is valid.
 const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(2);
-/// A longer or unknown lifetime is treated as this.
-const LIFETIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// A longer or unknown lifetime is treated as this. It limits how long a user whom the provider has disabled can continue while renewals
+/// fail, or are not possible.
+const LIFETIME_MAX: Duration = Duration::from_secs(30 * 60);
 /// A token is not used in its last moments, since it could expire on its way to the cluster.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(1);
 const REVOCATION_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -32,6 +33,10 @@ type Renewal = Result<(Instant, GrantedTokens), FetchError>;
 pub(crate) struct Grant {
     provider: Arc<Provider>,
     metadata: Arc<Metadata>,
+    /// Entra ID needs it at each renewal. Other providers refuse more than they have granted.
+    scope: String,
+    /// Of the sign-on. Providers accept it for a logout even after it has expired.
+    id_token: Option<Secret>,
     /// Held while a caller waits for the renewal, so that all share it.
     state: Mutex<State>,
 }
@@ -56,10 +61,18 @@ impl Grant {
         requested: Instant,
         granted: GrantedTokens,
     ) -> Grant {
+        let scope = granted.scope.clone().unwrap_or_else(|| provider.settings.scope());
+        let id_token = granted.id_token.clone();
         let (access, refresh, failure, renewal) = Default::default();
         let mut state = State { access, refresh, expires: requested, next: requested, failure, renewal };
         state.keep(Ok(Ok((requested, granted))));
-        Grant { provider, metadata, state: Mutex::new(state) }
+        Grant { provider, metadata, scope, id_token, state: Mutex::new(state) }
+    }
+
+    /// Where the visitor can also end the session at the provider.
+    pub(crate) fn end_session_url(&self) -> Option<String> {
+        self.metadata
+            .end_session_url(&self.provider.settings, self.id_token.as_ref().map(|token| token.0.as_str()))
     }
 
     /// A valid access token, or `None` if the visitor has to sign in again. Cancel-safe.
@@ -75,7 +88,8 @@ impl Grant {
             state.refresh.clone().filter(|_| state.renewal.is_empty() && Instant::now() >= state.next)
         {
             let (provider, metadata) = (self.provider.clone(), self.metadata.clone());
-            let fields = vec![("grant_type", "refresh_token".to_owned()), ("refresh_token", refresh.0)];
+            let mut fields = vec![("grant_type", "refresh_token".to_owned()), ("refresh_token", refresh.0)];
+            fields.extend((!self.scope.is_empty()).then(|| ("scope", self.scope.clone())));
             state.renewal.spawn(async move { provider.request_tokens(&metadata, fields).await });
             state.next = Instant::now() + RENEWAL_WAIT_MAX;
         }
@@ -123,7 +137,11 @@ impl Grant {
 /// wrong client secret, concerns all sessions, and they continue when it is fixed.
 fn ends_grant(error: &FetchError) -> bool {
     let is_general = |code| ["invalid_client", "server_error", "temporarily_unavailable"].contains(&code);
-    !error.is_retriable && error.oauth_code().is_some_and(|code| !is_general(code))
+    // Dex refuses a removed user with status 500.
+    let is_refusal = |code| ["invalid_request", "invalid_grant", "access_denied"].contains(&code);
+    error
+        .oauth_code()
+        .is_some_and(|code| if error.is_retriable { is_refusal(code) } else { !is_general(code) })
 }
 
 impl State {

@@ -59,6 +59,16 @@ pub(super) struct Metadata {
     end_session_url: Option<String>,
 }
 
+impl Metadata {
+    /// Okta requires the ID token, and Cognito `logout_uri`. The standard `post_logout_redirect_uri` is left out, since providers refuse
+    /// the logout unless it is registered.
+    pub fn end_session_url(&self, settings: &SignOn, id_token: Option<&str>) -> Option<String> {
+        let mut query = vec![("client_id", settings.client_id.clone()), ("logout_uri", settings.url.clone())];
+        query.extend(id_token.map(|token| ("id_token_hint", token.to_owned())));
+        Some(with_query(self.end_session_url.as_ref()?, &query))
+    }
+}
+
 impl Provider {
     pub(crate) fn new(settings: SignOn) -> Provider {
         let (exchanges, renewals) =
@@ -104,8 +114,7 @@ impl Provider {
     /// Where visitors can also end their session at the provider, if that is known without a request.
     pub(crate) fn end_session_url(&self) -> Option<String> {
         let discovered = self.discovered.try_lock().ok()?;
-        let url = discovered.as_ref()?.0.as_ref().ok()?.end_session_url.as_ref()?;
-        Some(with_query(url, &[("client_id", self.settings.client_id.clone())]))
+        discovered.as_ref()?.0.as_ref().ok()?.end_session_url(&self.settings, None)
     }
 
     async fn discover(&self) -> Result<Metadata, Failure> {

@@ -1,6 +1,6 @@
 //! The partitions that need attention.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::health::{Trouble, Troubled};
 use ottla_admin::units::count_text;
 
@@ -20,7 +20,7 @@ fn look(trouble: Trouble) -> (Tone, &'static str) {
 }
 
 /// Users' topics come first, and among them the worst.
-pub(super) fn card(visit: &Visit, troubled: &[Troubled]) -> Markup {
+pub(super) fn card(visit: &Visit, troubled: &[Troubled]) -> Html {
     let mut troubled: Vec<&Troubled> = troubled.iter().collect();
     troubled.sort_by_key(|one| (one.is_internal, one.trouble));
     let table =

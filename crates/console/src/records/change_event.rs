@@ -1,6 +1,6 @@
 //! Summarizes a Debezium change event, whose envelope would otherwise fill the row of a list.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::schemas::typed::Value;
 
 use super::payload;
@@ -10,7 +10,7 @@ use crate::page::{self, Tone};
 const FIELDS_MAX: usize = 12;
 
 /// The operation and the fields of the row, with changed fields first. `None` for any other value.
-pub(super) fn summary(event: &Value<'_>) -> Option<Markup> {
+pub(super) fn summary(event: &Value<'_>) -> Option<Html> {
     event.get("source")?;
     event.get("after").or(event.get("before"))?;
     let [before, after] = ["before", "after"].map(|name| event.get(name).filter(|row| !row.is_null()));

@@ -1,6 +1,6 @@
 //! Fields of records as columns: which ones a URL selects, which ones can be picked, and their cells.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::filter::{Cell, Path};
 use ottla_admin::schemas::typed::Timestamp;
 
@@ -41,7 +41,7 @@ pub(super) fn selected(query: &Fields) -> Result<Vec<Path>, Failure> {
 #[derive(Default)]
 pub(super) struct Sample {
     records_count: usize,
-    fields: Vec<(String, Option<Markup>)>,
+    fields: Vec<(String, Option<Html>)>,
 }
 
 impl Sample {
@@ -62,7 +62,7 @@ impl Sample {
     }
 
     /// The controls of the column menu. Selected columns come first, which preserves their order.
-    pub fn picker(&self, query: &Fields) -> Markup {
+    pub fn picker(&self, query: &Fields) -> Html {
         let selected: Vec<String> = match selected(query) {
             Ok(paths) => paths.iter().map(Path::to_string).collect(),
             Err(_) => query.all("column").map(str::to_owned).collect(),
@@ -90,7 +90,7 @@ impl Sample {
 }
 
 /// A field's value in one short line. Timestamps stay in UTC, which is also the zone of times in a condition.
-pub(super) fn preview(cell: &Cell) -> Markup {
+pub(super) fn preview(cell: &Cell) -> Html {
     let shown = |text: &str, view| payload::preview(Some(text.as_bytes()), view, None);
     let content = match cell {
         Cell::Null => payload::absent(None),

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::filter::{Cell, Path, fields_of};
 use ottla_admin::schemas::{self, Decoded, Part};
 use ottla_client_sdk::ConsumerRecord;
@@ -68,7 +68,7 @@ impl Content {
     }
 
     /// A few words about its schema, and a link if there is one.
-    pub fn tag(&self, visit: &Visit, topic: &str) -> Option<Markup> {
+    pub fn tag(&self, visit: &Visit, topic: &str) -> Option<Html> {
         let link = |id| schema_link(visit, id, &self.part.subject(topic));
         let trouble = self.trouble();
         Some(match &self.decoded {
@@ -135,7 +135,7 @@ impl<'a> Decoding<'a> {
     }
 
     /// The summary of a Debezium event, unless the user has chosen a view for values.
-    pub async fn change_event(&self, record: &ConsumerRecord) -> Option<Markup> {
+    pub async fn change_event(&self, record: &ConsumerRecord) -> Option<Html> {
         if self.views.value != View::Auto {
             return None;
         }

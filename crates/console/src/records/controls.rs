@@ -1,6 +1,6 @@
 //! The form above a list of records.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::filter::SyntaxError;
 use ottla_client_sdk::Topic;
 
@@ -30,7 +30,7 @@ const EXAMPLES: [(&str, &str); 7] = [
 ];
 
 /// `actions` are buttons for the results.
-pub(super) fn form(visit: &Visit, topic: &Topic, is_tail: bool, sample: &Sample, actions: Markup) -> Markup {
+pub(super) fn form(visit: &Visit, topic: &Topic, is_tail: bool, sample: &Sample, actions: Html) -> Html {
     let query = &visit.query;
     let input = query.get("filter").map_or_else(|| filter_box::for_text(query.text("search")), str::to_owned);
     let columns_label = match columns::selected(query).map_or(0, |columns| columns.len()) {
@@ -81,7 +81,7 @@ pub(super) fn form(visit: &Visit, topic: &Topic, is_tail: bool, sample: &Sample,
 }
 
 /// Marks the position of the error in the filter, and offers a text search instead.
-pub(super) fn syntax_error(visit: &Visit, error: &SyntaxError) -> Markup {
+pub(super) fn syntax_error(visit: &Visit, error: &SyntaxError) -> Html {
     let input = visit.query.text("filter").trim();
     let start = input.char_indices().nth(error.position.saturating_sub(1)).map_or(input.len(), |(at, _)| at);
     let (before, rest) = input.split_at(start);
@@ -96,17 +96,17 @@ pub(super) fn syntax_error(visit: &Visit, error: &SyntaxError) -> Markup {
     page::notice(Tone::Bad, content)
 }
 
-pub(super) fn text_search_link(visit: &Visit) -> Markup {
+pub(super) fn text_search_link(visit: &Visit) -> Html {
     let input = filter_box::for_text(visit.query.text("filter").trim());
     html! { a href=(visit.link_with(&[("filter", &input), ("cursor", "")])) { "search for it as text" } }
 }
 
-fn menu(label: &str, content: Markup) -> Markup {
+fn menu(label: &str, content: Html) -> Html {
     html! { details.menu name="menu" { summary { (label) } div { (content) } } }
 }
 
 /// The menu's label lists the options that are set, because they affect the results while it is closed.
-fn options(visit: &Visit, topic: &Topic) -> Markup {
+fn options(visit: &Visit, topic: &Topic) -> Html {
     let query = &visit.query;
     let mut set: Vec<String> = [("partition", "Partition")]
         .into_iter()
@@ -135,7 +135,7 @@ fn options(visit: &Visit, topic: &Topic) -> Markup {
     menu(&label, content)
 }
 
-fn linked_filters(visit: &Visit) -> Markup {
+fn linked_filters(visit: &Visit) -> Html {
     let query = &visit.query;
     // A text search is shown in the filter box if that is empty.
     let in_box = |name: &str| usize::from(name == "search" && query.get("filter").is_none());

@@ -1,6 +1,6 @@
 //! The newest dead letters of a share group, and the command that replays them.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::dead_letters::{DeadLetter, GROUP_HEADER, TOPIC_SETTING};
 use ottla_admin::lookups::PATIENCE;
 use ottla_admin::omissions;
@@ -20,18 +20,18 @@ const LIMITS: Limits = Limits { rows: 10, kept_bytes: usize::MAX };
 /// Groups may share a topic, and their pages refresh often, so only this many recent offsets are searched.
 const SEARCHED_OFFSETS_MAX: usize = 1000;
 
-pub(crate) async fn card(visit: &Visit, group: &str) -> Markup {
+pub(crate) async fn card(visit: &Visit, group: &str) -> Html {
     let content = match timeout(PATIENCE, content(visit, group)).await {
         Ok(content) => visit.or_notice(content).await,
         Err(_elapsed) => {
             omissions::report("reading the dead letters timed out");
-            return Markup::default();
+            return Html::default();
         }
     };
     page::card("Dead letters", content)
 }
 
-async fn content(visit: &Visit, group: &str) -> Result<Markup, Failure> {
+async fn content(visit: &Visit, group: &str) -> Result<Html, Failure> {
     let admin = visit.admin();
     // A request without the permission would be recorded as a denial.
     let granted = admin.group_authorized_operations(group).await?;
@@ -102,7 +102,7 @@ fn report_leaderless(topic: &Topic) {
 }
 
 /// `None` if the record is not a dead letter of this group.
-fn row(visit: &Visit, group: &str, record: &ConsumerRecord) -> Option<Markup> {
+fn row(visit: &Visit, group: &str, record: &ConsumerRecord) -> Option<Html> {
     record.headers().find(|header| *header == (GROUP_HEADER.as_bytes(), Some(group.as_bytes())))?;
     let link = record_link(visit, record.topic(), record.partition(), record.offset());
     Some(html! {

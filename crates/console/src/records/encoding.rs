@@ -1,7 +1,7 @@
 //! The part of the form for sending that has to do with schemas: a key or value is typed as JSON, and written with a subject's schema or
 //! with that of the record that is copied.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::key_placement::KeyPlacement;
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::schemas::{Decoded, Encoder, Part, rules};
@@ -150,7 +150,7 @@ pub(super) fn choices(fields: &Fields) -> Vec<(&'static str, &'static str)> {
 }
 
 /// The style sheet shows them while [`SUBJECT`] is chosen.
-pub(super) fn subject_fields(topic: &str, part: Part, fields: &Fields) -> Markup {
+pub(super) fn subject_fields(topic: &str, part: Part, fields: &Fields) -> Html {
     let input = |suffix: &str, otherwise: &str, placeholder: &str| {
         let name = name(part, suffix);
         html! {
@@ -168,7 +168,7 @@ pub(super) fn subject_fields(topic: &str, part: Part, fields: &Fields) -> Markup
 }
 
 /// What both parts share. The topic's own subjects are offered first.
-pub(super) fn hidden_fields(topic: &str, fields: &Fields, subjects: &[String]) -> Markup {
+pub(super) fn hidden_fields(topic: &str, fields: &Fields, subjects: &[String]) -> Html {
     let (own, others): (Vec<_>, Vec<_>) =
         subjects.iter().partition(|subject| topic_of(subject) == Some(topic));
     html! {

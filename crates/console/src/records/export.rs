@@ -100,13 +100,11 @@ async fn read(visit: &Visit, topic: &Topic, is_csv: bool) -> Result<Piece, Failu
         let bytes = line(&row).len().max(memory_bytes(&record)).max(decoded_bytes);
         Some((row.content, bytes))
     };
+    let bytes_max = RESPONSE_BYTES_MAX.min(super::budget::record_bytes_max(&visit.client));
     let (began, mut piece) =
         (Instant::now(), Piece { text: String::new(), records_count: 0, left: ranges.clone() });
-    while !piece.left.is_empty()
-        && piece.text.len() < RESPONSE_BYTES_MAX
-        && began.elapsed() < RESPONSE_TIME_MAX
-    {
-        let limits = Limits { rows: ROUND_ROWS_MAX, kept_bytes: RESPONSE_BYTES_MAX - piece.text.len() };
+    while !piece.left.is_empty() && piece.text.len() < bytes_max && began.elapsed() < RESPONSE_TIME_MAX {
+        let limits = Limits { rows: ROUND_ROWS_MAX, kept_bytes: bytes_max - piece.text.len() };
         let reading = selection.reader.page(piece.left, Direction::Backward, limits, pick).await;
         if let Some(error) = reading.error {
             return Err(error.into());
@@ -121,7 +119,7 @@ async fn read(visit: &Visit, topic: &Topic, is_csv: bool) -> Result<Piece, Failu
     } else if !is_in_parts {
         omissions::report(format!(
             "without JavaScript, an export is limited to about {} and {} seconds; narrow the selection, or use ottla consume",
-            bytes_text(RESPONSE_BYTES_MAX as i64),
+            bytes_text(bytes_max as i64),
             RESPONSE_TIME_MAX.as_secs()
         ));
     } else if ranges.iter().all(|(index, all)| all.is_empty() || piece.left.get(index) == Some(all)) {

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lookups::{self, PATIENCE, briefly};
 use ottla_admin::omissions;
 use ottla_admin::units::{bytes_text, count_text};
@@ -34,7 +34,7 @@ pub(super) async fn tail(visit: Visit) -> Result<Page, Failure> {
 
 async fn list_page(visit: &Visit, tab: Tab) -> Result<Page, Failure> {
     let topic = visit.admin().describe_topic(visit.query.required("topic")?).await?;
-    let with_form = |notice: Markup| {
+    let with_form = |notice: Html| {
         html! { (controls::form(visit, &topic, tab == Tab::Tail, &Sample::default(), html! {})) (notice) }
     };
     let body = match filter_box::parse(visit.query.text("filter")) {
@@ -49,7 +49,7 @@ async fn list_page(visit: &Visit, tab: Tab) -> Result<Page, Failure> {
     Ok(frame(visit, &topic, tab, body).await)
 }
 
-async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
+async fn records(visit: &Visit, topic: &Topic) -> Result<Html, Failure> {
     let selection = Selection::of(visit, topic).await?;
     let (mut ranges, direction) = (selection.ranges().await?, selection.direction());
     // Going backwards, a list would have to read all newer records before its first row.
@@ -115,9 +115,9 @@ async fn records(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
 }
 
 /// Says that an open transaction hides the newest records, if one does.
-async fn held_back(visit: &Visit, selection: &Selection<'_>) -> Markup {
+async fn held_back(visit: &Visit, selection: &Selection<'_>) -> Html {
     if selection.reader.isolation == Isolation::Uncommitted {
-        return Markup::default();
+        return Html::default();
     }
     let places = Vec::from_iter(selection.partitions.iter().map(|index| selection.reader.place(*index)));
     let ends = briefly(PATIENCE, lookups::ends(&visit.admin(), &places, Isolation::Committed)).await;
@@ -146,7 +146,7 @@ pub(super) async fn read(
     selection.reader.page(ranges, direction, LIMITS, preview).await
 }
 
-fn export_buttons(visit: &Visit, selection: &Selection<'_>) -> Markup {
+fn export_buttons(visit: &Visit, selection: &Selection<'_>) -> Html {
     let link = |format| selecting_link(visit, "/records/export", &[("format", format)]);
     let json_hint = match selection.columns() {
         [] => "All results, unmodified, as input for ottla produce --json",
@@ -159,7 +159,7 @@ fn export_buttons(visit: &Visit, selection: &Selection<'_>) -> Markup {
 }
 
 /// Says whether the filter box was read as a text or as a condition.
-pub(super) fn interpretation(visit: &Visit, selection: &Selection<'_>, has_no_results: bool) -> Markup {
+pub(super) fn interpretation(visit: &Visit, selection: &Selection<'_>, has_no_results: bool) -> Html {
     html! {
         @match &selection.input {
             Input::Empty => {},

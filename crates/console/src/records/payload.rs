@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::ops::Range;
 
-use maud::{Markup, PreEscaped, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 
 use super::view::{Shown, View, hex};
 use crate::legible;
@@ -21,17 +21,17 @@ const JSON_MARKUP_BYTES_MAX: usize = 6 << 20;
 const HEX_LINE_BYTES: usize = 16;
 
 /// One short line, which shows the match if there is one.
-pub(super) fn preview(bytes: Option<&[u8]>, view: View, found: Option<Range<usize>>) -> Markup {
+pub(super) fn preview(bytes: Option<&[u8]>, view: View, found: Option<Range<usize>>) -> Html {
     let Some(bytes @ [_, ..]) = bytes else { return absent(bytes) };
     let (shown, remark) = view.show(bytes);
-    let mut out = html! { @if let Some(remark) = remark { span.payload-tag { (remark) } " " } }.0;
+    let mut out = html! { @if let Some(remark) = remark { span.payload-tag { (remark) } " " } }.into_string();
     let text: &str = match &shown {
         Shown::Text(text) => text,
         Shown::Json(text) => text,
         Shown::Number(text) => text,
         Shown::Hex(_) => {
             let head = &bytes[..bytes.len().min(PREVIEW_BYTES_MAX / 4)];
-            return html! { (PreEscaped(out)) span.payload-tag { "hex" } " " (hex(head)) @if head.len() < bytes.len() { "…" } };
+            return html! { (Html::from_already_escaped(out)) span.payload-tag { "hex" } " " (hex(head)) @if head.len() < bytes.len() { "…" } };
         }
     };
     let lead = found.as_ref().map_or(0, |found| found.start.saturating_sub(PREVIEW_LEAD_BYTES));
@@ -50,7 +50,7 @@ pub(super) fn preview(bytes: Option<&[u8]>, view: View, found: Option<Range<usiz
         push_json(&mut out, &text[..end], Style::LINE);
     }
     out.push_str(if end < text.len() { "…" } else { "" });
-    PreEscaped(out)
+    Html::from_already_escaped(out)
 }
 
 /// By what a column of previews is sorted.
@@ -71,7 +71,7 @@ pub(super) fn float_rank(float: f64) -> i64 {
 }
 
 /// The name of the format, and at most `bytes_max` of the payload as the content of a `pre`.
-pub(super) fn full(shown: &Shown<'_>, bytes_max: usize) -> (&'static str, Markup) {
+pub(super) fn full(shown: &Shown<'_>, bytes_max: usize) -> (&'static str, Html) {
     let mut out = String::new();
     let text: &str = match shown {
         Shown::Text(text) => text,
@@ -79,29 +79,29 @@ pub(super) fn full(shown: &Shown<'_>, bytes_max: usize) -> (&'static str, Markup
         Shown::Number(text) => return ("Number", html! { (text) }),
         Shown::Hex(bytes) => {
             push_dump(&mut out, &bytes[..bytes.len().min(bytes_max)]);
-            return ("Hex", PreEscaped(out + if bytes.len() > bytes_max { "…" } else { "" }));
+            return ("Hex", Html::from_already_escaped(out + if bytes.len() > bytes_max { "…" } else { "" }));
         }
     };
     let style = Style { has_lines: true, has_colours: text.len() <= COLOURED_BYTES_MAX };
     if matches!(shown, Shown::Json(_)) && text.len() <= bytes_max && push_json(&mut out, text, style) {
-        return ("JSON", PreEscaped(out));
+        return ("JSON", Html::from_already_escaped(out));
     }
     out.clear();
     push_text(&mut out, &text[..boundary(text, bytes_max)], style);
-    ("Text", PreEscaped(out + if text.len() > bytes_max { "…" } else { "" }))
+    ("Text", Html::from_already_escaped(out + if text.len() > bytes_max { "…" } else { "" }))
 }
 
 /// The content of a `pre` for a text that is no record. JSON gets colours.
-pub(crate) fn highlighted(text: &str) -> Markup {
+pub(crate) fn highlighted(text: &str) -> Html {
     full(&View::Auto.show(text.as_bytes()).0, usize::MAX).1
 }
 
-pub(crate) fn plain_text(text: &str) -> Markup {
+pub(crate) fn plain_text(text: &str) -> Html {
     html! { bdi dir="ltr" { (full(&Shown::Text(text.into()), usize::MAX).1) } }
 }
 
 /// Null or empty, in a way that no text looks like.
-pub(super) fn absent(bytes: Option<&[u8]>) -> Markup {
+pub(super) fn absent(bytes: Option<&[u8]>) -> Html {
     html! { span.payload-tag { @if bytes.is_none() { "null" } @else { "empty" } } }
 }
 
@@ -176,12 +176,12 @@ fn push_text(out: &mut String, text: &str, style: Style) {
     let mut start = 0;
     for (at, character, is_hidden) in legible::characters(text) {
         if is_hidden && !(style.has_lines && matches!(character, '\n' | '\t')) {
-            text[start..at].render_to(out);
+            out.push_str(&text[start..at].to_html().into_string());
             legible::push_escape(out, character, style.has_colours);
             start = at + character.len_utf8();
         }
     }
-    text[start..].render_to(out);
+    out.push_str(&text[start..].to_html().into_string());
 }
 
 /// Lines of position, hex and ASCII.
@@ -192,7 +192,7 @@ fn push_dump(out: &mut String, bytes: &[u8]) {
         out.extend(std::iter::repeat_n("   ", HEX_LINE_BYTES - line.len()));
         out.push_str("  ");
         let shown = |byte: &u8| if matches!(byte, b' '..=b'~') { char::from(*byte) } else { '.' };
-        line.iter().map(shown).collect::<String>().render_to(out);
+        out.push_str(&line.iter().map(shown).collect::<String>().to_html().into_string());
         out.push('\n');
     }
 }
@@ -202,8 +202,9 @@ pub(super) mod tests {
     use super::*;
 
     /// The text that a browser shows.
-    pub fn seen(markup: &Markup) -> String {
-        let parts = markup.0.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text));
+    pub fn seen(markup: &Html) -> String {
+        let text = markup.clone().into_string();
+        let parts = text.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text));
         parts.collect::<String>().replace("&quot;", "\"").replace("&lt;", "<").replace("&gt;", ">")
     }
 
@@ -241,7 +242,8 @@ pub(super) mod tests {
                     preview(Some(bytes), view, None),
                     preview(Some(bytes), view, Some(0..3)),
                 ] {
-                    assert!(!markup.0.contains("<script"), "{}", markup.0);
+                    let markup = markup.into_string();
+                    assert!(!markup.contains("<script"), "{markup}");
                 }
             }
         }
@@ -260,7 +262,7 @@ pub(super) mod tests {
     #[test]
     fn null_empty_and_the_word_null_look_different() {
         let [null, empty, word] =
-            [None, Some(&b""[..]), Some(b"null")].map(|bytes| preview(bytes, View::Auto, None).0);
+            [None, Some(&b""[..]), Some(b"null")].map(|bytes| preview(bytes, View::Auto, None).into_string());
         assert!(null != empty && null != word, "{null}");
     }
 
@@ -268,7 +270,7 @@ pub(super) mod tests {
     fn a_preview_is_short_and_shows_the_match() {
         let text = format!("{0}Needle{0}", "€".repeat(200_000));
         for found in [None, Some(600_000..600_006)] {
-            let markup = preview(Some(text.as_bytes()), View::Auto, found.clone()).0;
+            let markup = preview(Some(text.as_bytes()), View::Auto, found.clone()).into_string();
             assert!(markup.len() < 300 && markup.ends_with('…'), "{markup}");
             assert_eq!(markup.contains("<mark>Needle</mark>"), found.is_some());
         }

@@ -1,9 +1,12 @@
 //! Reads records for one request, within limits of time and bytes. Joins no group and creates no topic.
 
+use std::ops::Range;
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use ottla_admin::omissions;
 use ottla_client_sdk::internals::{Fetched, SingleFetcher};
 use ottla_client_sdk::{
     Client, Consumer, ConsumerRecord, Error, ErrorCode, Isolation, Position, StartAt, TopicPartition,
@@ -11,9 +14,11 @@ use ottla_client_sdk::{
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout_at};
 
+use super::budget;
 use super::scan::{Direction, Ranges, Row, Scan};
 use super::standing;
 use super::window::Window;
+use crate::page::Failure;
 
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 const READ_BYTES_MAX: usize = 128 << 20;
@@ -43,6 +48,18 @@ pub(super) struct Reading<T> {
     /// Whether a limit was reached before the page was complete.
     pub is_cut_short: bool,
     pub error: Option<Error>,
+    /// The first offsets that were too large to be read, with their partition, and how many there were in all.
+    oversized: Option<(i32, Range<i64>, i64)>,
+}
+
+impl<T> Reading<T> {
+    fn skip(&mut self, partition: i32, offsets: Range<i64>, bytes: usize) {
+        self.bytes += bytes;
+        let count = offsets.end - offsets.start;
+        if count > 0 {
+            self.oversized.get_or_insert((partition, offsets, 0)).2 += count;
+        }
+    }
 }
 
 pub(super) struct Reader<'a> {
@@ -78,19 +95,39 @@ impl Reader<'_> {
             bytes: 0,
             is_cut_short: false,
             error: None,
+            oversized: None,
         };
         let mut scan = Scan::new(ranges, direction, limits.rows);
         reading.error = self.fill(&mut scan, limits.kept_bytes, pick, &mut reading).await.err();
         (reading.rows, reading.left) = scan.finish();
+        if let Some((partition, offsets, count)) = &reading.oversized {
+            let others = count - (offsets.end - offsets.start);
+            let others =
+                if others > 0 { format!(". The same applies to {others} more") } else { String::new() };
+            omissions::report(budget::too_large(self.client, *partition, offsets) + &others);
+        }
         standing::mark(self, &mut reading.rows).await;
         reading
     }
 
     /// The record at this offset of the log; `None` if it was compacted, or is the marker of a transaction.
-    pub async fn one(&self, partition: i32, offset: i64) -> Result<Option<ConsumerRecord>, Error> {
+    pub async fn one(&self, partition: i32, offset: i64) -> Result<Option<ConsumerRecord>, Failure> {
         let (fetcher, place) = (SingleFetcher::new(self.client, self.isolation), self.place(partition));
-        let batch = fetcher.fetch(&place, offset, 1).await?.next_batch()?;
-        Ok(batch.and_then(|(records, _)| records.into_iter().find(|record| record.offset() == offset)))
+        let too_large = || {
+            let text = format!(
+                "This record exists, but {}.",
+                budget::too_large(self.client, partition, &(offset..offset + 1))
+            );
+            Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "Record too large", text)
+        };
+        let mut fetched = fetcher.fetch(&place, offset, 1).await?;
+        let batch = fetched
+            .next_batch()
+            .map_err(|error| fetched.skip_oversized().map_or_else(|| error.into(), |_| too_large()))?;
+        match batch.and_then(|(records, _)| records.into_iter().find(|record| record.offset() == offset)) {
+            Some(record) if memory_bytes(&record) > budget::record_bytes_max(self.client) => Err(too_large()),
+            record => Ok(record),
+        }
     }
 
     async fn fill<T, F: Future<Output = Option<(T, usize)>>>(
@@ -100,7 +137,8 @@ impl Reader<'_> {
         pick: impl Fn(ConsumerRecord) -> F,
         reading: &mut Reading<T>,
     ) -> Result<(), Error> {
-        let deadline = Instant::now() + READ_TIME_MAX;
+        let (deadline, record_bytes_max) =
+            (Instant::now() + READ_TIME_MAX, budget::record_bytes_max(self.client));
         let fetcher = SingleFetcher::new(self.client, self.isolation);
         // The limits of bytes wait for the first complete window, or the next page would begin where this one did.
         let (mut has_advanced, mut kept_bytes) = (false, 0);
@@ -126,8 +164,18 @@ impl Reader<'_> {
             while window.next_fetch().is_some()
                 && Instant::now() < deadline
                 && let Some(fetched) = &mut fetched
-                && let Some((mut records, next)) = fetched.next_batch()?
             {
+                let (mut records, next) = match fetched.next_batch() {
+                    Ok(Some(batch)) => batch,
+                    Ok(None) => break,
+                    Err(error) => {
+                        let offsets = fetched.skip_oversized().ok_or(error)?;
+                        let wanted =
+                            offsets.start.max(window.offsets.start)..offsets.end.min(window.offsets.end);
+                        reading.skip(partition, wanted, record_bytes_max);
+                        (Vec::new(), offsets.end)
+                    }
+                };
                 if window.direction == Direction::Backward {
                     records.reverse();
                 }
@@ -135,9 +183,13 @@ impl Reader<'_> {
                     if !window.wants(record.offset()) {
                         continue;
                     }
+                    let bytes = memory_bytes(&record);
+                    if bytes > record_bytes_max {
+                        reading.skip(partition, record.offset()..record.offset() + 1, bytes);
+                        continue;
+                    }
                     let picked = pick(record.clone()).await;
                     kept_bytes += picked.as_ref().map_or(0, |(_, bytes)| *bytes);
-                    let bytes = memory_bytes(&record);
                     reading.records_count += 1;
                     reading.bytes += bytes;
                     window.add(bytes, picked.map(|(content, bytes)| (Row::of(&record, content), bytes)));

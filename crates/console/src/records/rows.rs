@@ -1,6 +1,6 @@
 //! The table of a list of records. Selected columns take the place of the value.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::filter::{Cell, Path};
 use ottla_admin::units::bytes_text;
 use ottla_client_sdk::ConsumerRecord;
@@ -19,12 +19,12 @@ const HEADERS: [&str; 6] = ["#Offset", "#Partition", "Time", "Key", "Value", "#S
 
 /// What a list shows of a record. It keeps none of the record's memory.
 pub(super) struct Preview {
-    key: Markup,
-    value: Markup,
+    key: Html,
+    value: Html,
     /// About the schemas of key and value.
-    tags: [Option<Markup>; 2],
+    tags: [Option<Html>; 2],
     /// Matches of a text search that the row would not show otherwise, each with a label.
-    excerpts: Vec<(&'static str, Markup)>,
+    excerpts: Vec<(&'static str, Html)>,
     /// By which key and value are sorted.
     order: [Key; 2],
     fields: Vec<FieldPreview>,
@@ -33,7 +33,7 @@ pub(super) struct Preview {
 }
 
 struct FieldPreview {
-    content: Markup,
+    content: Html,
     order: Key,
     is_number: bool,
 }
@@ -86,7 +86,7 @@ impl Preview {
 }
 
 /// A page of records, sorted as the URL says.
-pub(super) fn table(visit: &Visit, selection: &Selection<'_>, rows: &mut [Row<Preview>]) -> Markup {
+pub(super) fn table(visit: &Visit, selection: &Selection<'_>, rows: &mut [Row<Preview>]) -> Html {
     let (table, columns) = (Table::new(visit, HEADERS), selection.columns());
     table.sort(rows, |row| {
         let [key, value] = row.content.order.clone();
@@ -118,7 +118,7 @@ pub(super) fn table(visit: &Visit, selection: &Selection<'_>, rows: &mut [Row<Pr
 }
 
 /// The headers of the live tail, which cannot be sorted.
-pub(super) fn tail_headers(columns: &[Path]) -> Markup {
+pub(super) fn tail_headers(columns: &[Path]) -> Html {
     html! {
         @for header in HEADERS {
             @if header == "Value" && !columns.is_empty() {
@@ -138,7 +138,7 @@ pub(super) fn body(
     selection: &Selection<'_>,
     rows: &[Row<Preview>],
     numeric: &[bool],
-) -> Markup {
+) -> Html {
     html! {
         @for Row { partition, offset, timestamp_ms, standing, content, .. } in rows {
             @let link = record_link(visit, selection.reader.topic, *partition, *offset);

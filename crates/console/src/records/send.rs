@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::record_json::ParsedRecord;
 use ottla_admin::schemas::Part;
 use ottla_admin::units::bytes_text;
@@ -109,7 +109,7 @@ async fn produce(
     Ok(visit.done(&format!("Sent the record to partition {partition}."), &link))
 }
 
-fn form(visit: &Visit, topic: &Topic, fields: &Fields, subjects: &[String]) -> Markup {
+fn form(visit: &Visit, topic: &Topic, fields: &Fields, subjects: &[String]) -> Html {
     let written_as = |label: &str, name: &str, choices: &[(&str, &str)]| {
         page::field(
             label,

@@ -2,7 +2,7 @@
 
 use axum::http::header;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use ottla_admin::filter::{Cell, Path};
 use ottla_admin::schemas::Part;
 use ottla_admin::units::bytes_text;
@@ -116,7 +116,7 @@ async fn location(visit: &Visit, fields: &Fields) -> Result<(Topic, i32, i64), F
     Ok((topic, partition, offset))
 }
 
-async fn details(visit: &Visit) -> Result<Markup, Failure> {
+async fn details(visit: &Visit) -> Result<Html, Failure> {
     let (views, (record, standing)) = (Views::of(&visit.query)?, find_any(visit, &visit.query).await?);
     let record = &record;
     if let Some(standing) = standing.filter(|_| visit.query.get(UNCOMMITTED).is_none()) {
@@ -183,7 +183,7 @@ async fn details(visit: &Visit) -> Result<Markup, Failure> {
 }
 
 /// The fields in readable form, each with a link that adds it to the list as a column.
-fn field_list(visit: &Visit, topic: &str, fields: &[(Path, Cell)]) -> Markup {
+fn field_list(visit: &Visit, topic: &str, fields: &[(Path, Cell)]) -> Html {
     html! {
         div.record-fields {
             @for (path, cell) in fields {
@@ -204,7 +204,7 @@ fn place(visit: &Visit) -> Vec<(&str, &str)> {
     names.into_iter().filter_map(|name| Some((name, visit.query.get(name)?))).collect()
 }
 
-fn again(visit: &Visit) -> Markup {
+fn again(visit: &Visit) -> Html {
     let to = visit.typed("/record/send").get("to").unwrap_or(visit.query.text("topic"));
     visit.post("/record/send", html! {
         @for (name, value) in place(visit) { input type="hidden" name=(name) value=(value); }
@@ -218,7 +218,7 @@ fn again(visit: &Visit) -> Markup {
     })
 }
 
-fn part(visit: &Visit, record: &ConsumerRecord, part: Part, content: &Content, view: View) -> Markup {
+fn part(visit: &Visit, record: &ConsumerRecord, part: Part, content: &Content, view: View) -> Html {
     let (name, bytes) = (part.name(), content.bytes(record));
     let trouble =
         html! { @if let Some(text) = content.trouble() { (page::notice(Tone::Info, with_code(&text))) } };
@@ -226,7 +226,8 @@ fn part(visit: &Visit, record: &ConsumerRecord, part: Part, content: &Content, v
     let (tag, stored) = (content.tag(visit, record.topic()), part.of(record).unwrap_or_default());
     let (shown, remark) = content.view().show(bytes);
     let (kind, content) = payload::full(&shown, SHOWN_BYTES_MAX);
-    let lines: Vec<&str> = content.0.split_inclusive('\n').collect();
+    let content = content.into_string();
+    let lines: Vec<&str> = content.split_inclusive('\n').collect();
     let download = visit.link("/record/download", &[&place(visit)[..], &[("part", name)]].concat());
     html! {
         div.stack {
@@ -250,7 +251,7 @@ fn part(visit: &Visit, record: &ConsumerRecord, part: Part, content: &Content, v
             }
             // A browser lays out only the blocks that are in sight; 100,000 lines would take it seconds. No element spans lines.
             pre.code.dump[kind == "Hex"] id=(name) tabindex="0" {
-                @for block in lines.chunks(BLOCK_LINES) { span.lines { (PreEscaped(block.concat())) } }
+                @for block in lines.chunks(BLOCK_LINES) { span.lines { (Html::from_already_escaped(block.concat())) } }
             }
         }
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_client_sdk::{Error, Isolation, Position, TopicPartition};
 use tokio::time::timeout;
 
@@ -54,7 +54,7 @@ impl Standing {
         }
     }
 
-    pub fn badge(self) -> Markup {
+    pub fn badge(self) -> Html {
         let (tone, label) = match self {
             Standing::Aborted => (Tone::Bad, "Aborted"),
             Standing::Open => (Tone::Warn, "Open transaction"),

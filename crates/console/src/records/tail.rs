@@ -1,6 +1,6 @@
 //! The live tail: its page, and the answers to its script.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::times::now_ms;
 use ottla_admin::units::count_text;
 use ottla_client_sdk::{Position, Topic};
@@ -17,7 +17,7 @@ use crate::visit::Visit;
 
 const ROWS_MAX: usize = 200;
 
-pub(super) async fn live(visit: &Visit, topic: &Topic) -> Result<Markup, Failure> {
+pub(super) async fn live(visit: &Visit, topic: &Topic) -> Result<Html, Failure> {
     let selection = Selection::of(visit, topic).await?;
     let opened_ms = now_ms().to_string();
     let ranges = selection.reader.ranges(&selection.partitions, Position::Beginning).await?;

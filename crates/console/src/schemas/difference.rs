@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::schemas::{Line, Source, difference, layout};
 
 use super::{below_list, version_in, version_link};
@@ -32,7 +32,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
 }
 
 /// Chooses two of the `versions`.
-pub(super) fn form(visit: &Visit, subject: &str, versions: &[i32], from: i32, to: i32) -> Markup {
+pub(super) fn form(visit: &Visit, subject: &str, versions: &[i32], from: i32, to: i32) -> Html {
     html! {
         form.toolbar method="get" action=(visit.link("/subject/difference", &[])) {
             input type="hidden" name="name" value=(subject);
@@ -56,7 +56,7 @@ fn compared_text(source: &Source) -> String {
     text
 }
 
-fn lines(all: &[Line<'_>]) -> Markup {
+fn lines(all: &[Line<'_>]) -> Html {
     let is_same = |line: &Line<'_>| matches!(line, Line::Same(_));
     let shown = |lines: &[Line<'_>]| {
         html! { @for line in lines { @match line {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::schemas::{RegistryError, Version};
 
@@ -26,7 +26,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     Ok(Page::new(Section::Schemas, "Schemas", body).actions(register))
 }
 
-async fn table(visit: &Visit, versions: Vec<Version>) -> Markup {
+async fn table(visit: &Visit, versions: Vec<Version>) -> Html {
     let topics = briefly(PATIENCE, visit.admin().list_topics()).await.unwrap_or_default();
     let topics: BTreeSet<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
     let topic = |one: &Version| topics.get(topic_of(&one.subject)?).copied();
@@ -57,7 +57,7 @@ async fn table(visit: &Visit, versions: Vec<Version>) -> Markup {
     listing.render("subjects", hint, rows)
 }
 
-fn absent() -> Markup {
+fn absent() -> Html {
     page::card(
         "",
         html! {

@@ -1,7 +1,7 @@
 //! Registers a schema, or checks whether it is compatible with its subject.
 
 use axum::response::{IntoResponse as _, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::misspellings;
 use ottla_admin::schemas::{Registered, SchemaType, Source, Verdict, layout, without_comments};
 
@@ -27,7 +27,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
             fields.set("references", &serde_json::to_string(&source.references).expect("its keys are text"));
         }
     }
-    Ok(form(&visit, &fields, Markup::default()))
+    Ok(form(&visit, &fields, Html::default()))
 }
 
 pub(super) async fn submit(visit: Visit) -> Result<Response, Failure> {
@@ -66,7 +66,7 @@ fn source(form: &Fields) -> Result<Source, Failure> {
     Ok(Source { kind, text, references })
 }
 
-async fn check(visit: &Visit, subject: &str, source: &Source) -> Result<Markup, Failure> {
+async fn check(visit: &Visit, subject: &str, source: &Source) -> Result<Html, Failure> {
     let (tone, title, reasons) = match visit.registry.check(subject, source, None, false).await? {
         Verdict::NewSubject => (Tone::Info, "The subject has no versions to compare with.", Vec::new()),
         Verdict::Compatible => (Tone::Ok, "The schema is compatible.", Vec::new()),
@@ -84,7 +84,7 @@ async fn check(visit: &Visit, subject: &str, source: &Source) -> Result<Markup, 
     })
 }
 
-fn form(visit: &Visit, fields: &Fields, result: Markup) -> Page {
+fn form(visit: &Visit, fields: &Fields, result: Html) -> Page {
     let content = html! {
         (page::field("Subject", "Serializers use TOPIC-value and TOPIC-key by default.", html! {
             input type="text" name="subject" value=(fields.text("subject")) required autocomplete="off" spellcheck="false";

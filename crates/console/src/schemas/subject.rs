@@ -1,6 +1,6 @@
 //! One schema: as a version of a subject, or by the id that a record names.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::schemas::{SchemaId, Source, context, layout};
 
@@ -105,12 +105,12 @@ pub(super) async fn by_id(visit: Visit) -> Result<Page, Failure> {
     ))
 }
 
-fn more(count: usize) -> Markup {
+fn more(count: usize) -> Html {
     html! { @if count > LINKS_MAX { span.muted { "and " (count - LINKS_MAX) " more" } } }
 }
 
 /// `about` has further entries for its list of facts. References are in the context of `subject`, unless they name one.
-fn source(visit: &Visit, about: Markup, source: &Source, subject: &str) -> Markup {
+fn source(visit: &Visit, about: Html, source: &Source, subject: &str) -> Html {
     html! {
         dl.facts {
             (about)

@@ -32,7 +32,7 @@ async fn forms(visit: Visit) -> Result<Page, Failure> {
     Ok(Page::new(Section::Topics, visit.query.required("name")?, body).refresh(1))
 }
 
-async fn finding(visit: Visit) -> maud::Markup {
+async fn finding(visit: Visit) -> maud::Html {
     use ottla_admin::why::{Cause, Finding};
     let mut finding = Finding::new(Cause::StandsStill, String::new(), Vec::new(), "Run:\n`this`".to_owned());
     finding.record = Some((ottla_client_sdk::TopicPartition::new("t", 2), 5));

@@ -30,6 +30,12 @@ pub(super) struct Behaviour {
     pub outage: Option<StatusCode>,
     /// Whether it issues refresh tokens only with `prompt=consent`.
     pub needs_consent: bool,
+    /// The only scope that it grants, and that a renewal must name, as Entra ID requires.
+    pub scope: Option<&'static str>,
+    /// The status with which it refuses a grant.
+    pub refusal: StatusCode,
+    pub has_logout: bool,
+    pub lifetime: Duration,
     /// Each can be used once.
     pub refresh_tokens: Vec<String>,
     pub renewals: usize,
@@ -56,6 +62,10 @@ impl MockProvider {
             is_opaque: false,
             outage: None,
             needs_consent: false,
+            scope: None,
+            refusal: StatusCode::BAD_REQUEST,
+            has_logout: false,
+            lifetime: LIFETIME,
             refresh_tokens: Vec::new(),
             renewals: 0,
             codes: HashMap::new(),
@@ -110,6 +120,7 @@ impl Behaviour {
                 "authorization_endpoint": format!("{issuer}/authorize"),
                 "token_endpoint": format!("{issuer}/token"),
                 "revocation_endpoint": format!("{issuer}/revoke"),
+                "end_session_endpoint": self.has_logout.then(|| format!("{issuer}/logout")),
                 "jwks_uri": format!("{issuer}/keys"),
                 "authorization_response_iss_parameter_supported": true,
             }),
@@ -124,7 +135,10 @@ impl Behaviour {
             }
             _ => match self.grant(form) {
                 Some(tokens) => tokens,
-                None => return (StatusCode::BAD_REQUEST, json!({"error": "invalid_grant"})),
+                None if self.refusal.is_server_error() => {
+                    return (self.refusal, json!({"error": "invalid_request"}));
+                }
+                None => return (self.refusal, json!({"error": "invalid_grant"})),
             },
         };
         (StatusCode::OK, body)
@@ -134,6 +148,7 @@ impl Behaviour {
         let (mut id_claims, mut is_offline) = (json!({"aud": "console"}), true);
         if let Some(used) = form.get("refresh_token") {
             self.renewals += 1;
+            (form.text("scope") == self.scope.unwrap_or("openid offline_access")).then_some(())?;
             let position = self.refresh_tokens.iter().position(|token| token == used)?;
             self.refresh_tokens.remove(position);
         } else {
@@ -147,7 +162,8 @@ impl Behaviour {
             "access_token": if self.is_opaque { random_token() } else { self.token(&self.key, &[&self.access_claims]) },
             "id_token": self.token(self.foreign_key.as_ref().unwrap_or(&self.key), &[&id_claims, &self.id_claims]),
             "refresh_token": self.refresh_tokens.last().filter(|_| is_offline),
-            "expires_in": LIFETIME.as_secs(),
+            "expires_in": self.lifetime.as_secs(),
+            "scope": self.scope,
         }))
     }
 }

@@ -255,6 +255,42 @@ async fn a_session_outlasts_an_outage_of_the_provider_but_not_a_disabled_user() 
 }
 
 #[tokio::test]
+async fn a_renewal_names_the_granted_scope_and_a_refusal_with_status_500_ends_the_session() {
+    let mut visitor = Visitor::new().await;
+    visitor.provider.state().scope = Some("api://console/kafka");
+    visitor.sign_in().await;
+    skip(LIFETIME).await;
+    assert!(visitor.is_admitted().await);
+    visitor.provider.state().refresh_tokens.clear();
+    visitor.provider.state().refusal = StatusCode::INTERNAL_SERVER_ERROR;
+    skip(LIFETIME / 2).await;
+    assert!(!visitor.is_admitted().await);
+}
+
+#[tokio::test]
+async fn a_session_outlives_its_last_renewal_by_at_most_half_an_hour() {
+    let mut visitor = Visitor::new().await;
+    visitor.provider.state().lifetime = Duration::from_hours(24);
+    visitor.sign_in().await;
+    visitor.provider.state().outage = Some(StatusCode::NOT_FOUND);
+    skip(Duration::from_mins(20)).await;
+    assert!(visitor.is_admitted().await);
+    skip(Duration::from_mins(11)).await;
+    visitor.get("/").await.assert_refusal(502, "Identity provider unavailable");
+}
+
+#[tokio::test]
+async fn the_link_to_the_providers_logout_has_the_id_token_and_a_return_address() {
+    let mut visitor = Visitor::new().await;
+    visitor.provider.state().has_logout = true;
+    visitor.sign_in().await;
+    let (form, mut copy) = (visitor.form().await, visitor.clone());
+    let link = "/logout?client_id=console&amp;logout_uri=https%3A%2F%2Fkafka.example%2Ftools%2Fkafka%2F&amp;id_token_hint=ey";
+    visitor.send("POST", "/logout", &form).await.assert_refusal(200, link);
+    assert!(!visitor.is_admitted().await && !copy.is_admitted().await);
+}
+
+#[tokio::test]
 async fn a_broker_that_lacks_a_new_session_explains_instead_of_redirecting() {
     let mut visitor = Visitor::new().await;
     visitor.sign_in().await;
@@ -318,6 +354,9 @@ async fn a_token_in_a_header_counts_only_from_a_trusted_proxy() {
 
     visitor.broker.peer = TRUSTED;
     let form = visitor.form().await;
+    visitor.headers =
+        vec![("authorization", "Bearer id-token".to_owned()), ("x-auth-request-access-token", token())];
+    assert!(visitor.get("/").await.body.contains("anna"));
     // The proxy has renewed the token, and chosen another broker.
     visitor.headers = vec![("x-forwarded-access-token", token())];
     visitor.broker = Browser { peer: TRUSTED, ..broker(&provider).await };

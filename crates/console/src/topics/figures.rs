@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
 use ottla_admin::omissions;
 use ottla_admin::tiers::{RemoteSizes, remote_sizes};
@@ -90,7 +90,7 @@ impl Figures {
     }
 
     /// What the figures mean, and why some are missing.
-    pub fn footnote(&self) -> Markup {
+    pub fn footnote(&self) -> Html {
         html! {
             p.muted.small {
                 @if self.hides_sizes { strong { "Sizes require the Describe permission on the cluster." } " " }

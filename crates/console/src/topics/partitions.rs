@@ -5,7 +5,7 @@ use std::slice;
 use std::time::Duration;
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::growth::{self, GrownTopic};
 use ottla_admin::units::count_text;
 use ottla_client_sdk::{Operation, Partition, Topic};
@@ -105,7 +105,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
 }
 
 /// Leads to the question, and changes nothing.
-fn count_form(visit: &Visit, topic: &Topic) -> Markup {
+fn count_form(visit: &Visit, topic: &Topic) -> Html {
     let least = (i64::from(topic.partitions_count()) + 1).to_string();
     html! {
         form.toolbar method="get" action=(visit.link("/topic/partitions", &[])) {
@@ -172,7 +172,7 @@ fn count_in(fields: &Fields) -> Result<i32, Failure> {
     positive(fields, "count")?.ok_or_else(|| Failure::bad_request("Enter the number of partitions."))
 }
 
-fn replicas(partition: &Partition) -> Markup {
+fn replicas(partition: &Partition) -> Html {
     html! {
         @for id in &partition.replicas {
             @if partition.offline_replicas.contains(id) {

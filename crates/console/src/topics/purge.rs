@@ -1,7 +1,7 @@
 //! Deletes the records of a topic or of one of its partitions, after asking.
 
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::copies;
 use ottla_admin::purge::{self, Compaction};
 use ottla_client_sdk::{Operation, Topic, TopicPartition};
@@ -63,7 +63,7 @@ async fn obstacle(visit: &Visit, topic: &Topic, compaction: Option<Compaction>) 
     }
 }
 
-fn form(visit: &Visit, topic: &Topic, compaction: Option<Compaction>) -> Markup {
+fn form(visit: &Visit, topic: &Topic, compaction: Option<Compaction>) -> Html {
     let (typed, name) = (visit.typed(PATH), topic.name.as_str());
     let content = html! {
         p {

@@ -1,6 +1,6 @@
 //! What brokers refuse for a topic's sake: records that fail validation, and its deletion.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::purge::PROTECTION;
 use ottla_client_sdk::{Operation, Resource};
@@ -55,7 +55,7 @@ impl Safeguards {
     }
 
     /// Each leads to its setting.
-    pub fn badges(&self, visit: &Visit, topic: &str) -> Vec<Markup> {
+    pub fn badges(&self, visit: &Visit, topic: &str) -> Vec<Html> {
         let badge = |(key, _, label, meaning): &(&str, &str, &str, &str)| {
             let link = visit.link("/topic/settings", &[("name", topic), ("q", key)]);
             html! { a href=(link) title=(meaning) { (page::badge(Tone::Info, label)) } }

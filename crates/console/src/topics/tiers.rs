@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::tiers::Tiers;
 use ottla_admin::units::bytes_text;
 use ottla_client_sdk::Partition;
@@ -13,13 +13,13 @@ use crate::page;
 const HEADERS: [&str; 4] = ["Partition", "#Local start", "#Uploaded end", "#Remote size"];
 
 /// The size of all partitions; nothing for a topic that is not tiered.
-pub(super) fn stat(tiers: &BTreeMap<i32, Tiers>) -> Markup {
+pub(super) fn stat(tiers: &BTreeMap<i32, Tiers>) -> Html {
     let bytes: Option<i64> = tiers.values().map(|one| one.remote_bytes).sum();
     html! { @if !tiers.is_empty() { (page::stat("Remote size", &or_unknown(bytes.map(bytes_text)))) } }
 }
 
 /// A table of the partitions that the page shows, in their order.
-pub(super) fn card(tiers: &BTreeMap<i32, Tiers>, shown: &[&Partition]) -> Markup {
+pub(super) fn card(tiers: &BTreeMap<i32, Tiers>, shown: &[&Partition]) -> Html {
     let offset = |offset: Option<i64>| or_unknown(offset.map(|offset| offset.to_string()));
     let rows = html! {
         @for partition in shown {

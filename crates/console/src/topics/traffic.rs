@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::history::{History, Kind, Measure, Query, Subject};
 use ottla_client_sdk::{Admin, Error, Topic};
 
@@ -14,7 +14,7 @@ use crate::visit::Visit;
 const WINDOW: Duration = Duration::from_secs(60);
 
 /// `None` for a cluster without a history.
-pub(super) async fn charts(visit: &Visit, topic: &Topic) -> Option<Markup> {
+pub(super) async fn charts(visit: &Visit, topic: &Topic) -> Option<Html> {
     let query = Query { kinds: &[Kind::Topic], topics: &[&topic.name], ..Query::default() };
     Some(match curves::ask(visit, query, 1).await.transpose()? {
         Ok(history) => {
@@ -39,11 +39,11 @@ impl Rates {
         Some(history.rate(&Subject::Topic(topic.name.to_string()), measure, WINDOW))
     }
 
-    pub fn text(&self, topic: &Topic, measure: Measure) -> Markup {
+    pub fn text(&self, topic: &Topic, measure: Measure) -> Html {
         self.of(topic, measure).map_or(html! { (format::UNKNOWN) }, format::records_rate)
     }
 
-    pub fn footnote(&self) -> Markup {
+    pub fn footnote(&self) -> Html {
         self.0.iter().flatten().for_each(History::report_omissions);
         html! {
             p.muted.small {

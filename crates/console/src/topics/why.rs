@@ -1,6 +1,6 @@
 //! Why nothing arrives in a topic: findings, who is refused, and who writes. The topic need not exist.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use ottla_admin::times::ago;
 use ottla_admin::why::topic::TopicWhy;
 use ottla_admin::{omissions, refusals};
@@ -39,7 +39,7 @@ pub(super) async fn show(visit: Visit) -> Result<Page, Failure> {
     Ok(page.refresh(REFRESH_SECONDS))
 }
 
-fn writers_table(visit: &Visit, writers: Option<Vec<TopicWriter>>) -> Markup {
+fn writers_table(visit: &Visit, writers: Option<Vec<TopicWriter>>) -> Html {
     let Some(mut writers) = writers else {
         return page::empty("Unknown", "The cluster has not reported the topic's producers.");
     };

@@ -16,7 +16,7 @@ pub use writer::{EncodeError, Encoded, Splice, Writer};
 use bytes::Bytes;
 
 /// An array that needs no allocation for up to four elements, such as the replicas of a partition.
-pub type ShortArray<T> = smallvec::SmallVec<[T; 4]>;
+pub type ShortArray<T> = smallvec::SmallVec<T, 4>;
 
 /// The interface of every generated message and record.
 pub trait Message: Sized + Default {

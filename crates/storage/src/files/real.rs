@@ -8,18 +8,20 @@ use std::ops::Range;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 
 use ottla_resolver::private_files::{self, Sharing};
-use ottla_resolver::{RangeSync, sync_file_range};
+use ottla_resolver::{RangeSync, cached_bytes, sync_file_range};
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags};
 
 use super::locks::FileLock;
 use super::{Entry, File, Files, Open};
 use crate::pacing::Pacer;
+
+/// See statfs(2).
+const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 /// The operating system's files.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,8 +38,8 @@ impl RealFiles {
 #[derive(Debug)]
 struct RealFile {
     file: fs::File,
-    /// The file system supports RWF_NOWAIT; cleared when it first refuses that.
-    nowait: AtomicBool,
+    /// Set when the file system first refuses RWF_NOWAIT, to whether it is in memory.
+    without_nowait: OnceLock<bool>,
     pacer: OnceLock<Option<Arc<Pacer>>>,
 }
 
@@ -55,6 +57,14 @@ impl RealFile {
         sync_file_range(self.file.as_fd(), 0..1, RangeSync::Nothing).is_ok()
     }
 
+    /// For a file system without RWF_NOWAIT, such as overlayfs. Whatever is not known to be cached counts as being on the disk.
+    fn read_cached(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        match cached_bytes(self.file.as_fd(), position, buf.len()).unwrap_or(0) {
+            0 if !buf.is_empty() && position < self.size_bytes()? => Err(io::ErrorKind::WouldBlock.into()),
+            count => self.read_at(&mut buf[..count], position),
+        }
+    }
+
     /// Switches `O_DIRECT`. False if nothing has changed: some file systems refuse it.
     fn set_direct(&self, is_direct: bool) -> bool {
         fcntl_getfl(&self.file).is_ok_and(|flags| {
@@ -70,18 +80,23 @@ impl File for RealFile {
     }
 
     fn read_at_nowait(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        if self.nowait.load(Ordering::Relaxed) {
+        if self.without_nowait.get().is_none() {
             let read = retry(|| {
                 let mut parts = [IoSliceMut::new(buf)];
                 rustix::io::preadv2(&self.file, &mut parts, position, ReadWriteFlags::NOWAIT)
             });
             match read {
-                Err(error) if is_unsupported(&error) => self.nowait.store(false, Ordering::Relaxed),
+                Err(error) if is_unsupported(&error) => {}
                 other => return other,
             }
         }
-        // Without the flag it is unknown whether the read blocks. Such a file system is most likely in memory.
-        self.read_at(buf, position)
+        let is_in_memory =
+            || rustix::fs::fstatfs(&self.file).is_ok_and(|system| system.f_type == TMPFS_MAGIC);
+        if *self.without_nowait.get_or_init(is_in_memory) {
+            self.read_at(buf, position)
+        } else {
+            self.read_cached(buf, position)
+        }
     }
 
     fn write_all_at(&self, mut parts: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
@@ -172,7 +187,7 @@ impl Files for RealFiles {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => open_with(&mut options)?,
             opened => opened?,
         };
-        let file = RealFile { file, nowait: AtomicBool::new(true), pacer: OnceLock::new() };
+        let file = RealFile { file, without_nowait: OnceLock::new(), pacer: OnceLock::new() };
         if open == Open::Direct {
             file.set_direct(true);
         }
@@ -309,6 +324,20 @@ mod tests {
         let path = dir.path().join("f");
         RealFiles.open(&path, Open::Direct).unwrap().write_all_at(&mut [IoSlice::new(b"abc")], 1).unwrap();
         assert_eq!(fs::read(path).unwrap(), b"\0abc");
+    }
+
+    #[test]
+    fn without_nowait_only_cached_pages_are_read() {
+        let (page, file) = (rustix::param::page_size(), tempfile::tempfile().unwrap());
+        let file = RealFile { file, without_nowait: OnceLock::from(false), pacer: OnceLock::new() };
+        file.write_all_at(&mut [IoSlice::new(&vec![7; page])], 0).unwrap();
+        // A hole is not cached before it has been read.
+        file.set_len(1 << 30).unwrap();
+        let mut buf = [0; 100];
+        assert_eq!(file.read_at_nowait(&mut buf, page as u64 - 30).unwrap(), 30);
+        assert_eq!(buf[..30], [7; 30]);
+        assert_eq!(file.read_at_nowait(&mut buf, 1 << 29).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        assert_eq!(file.read_at_nowait(&mut buf, 1 << 30).unwrap(), 0);
     }
 
     #[test]

@@ -203,7 +203,7 @@ impl File for PacedFile {
     }
 }
 
-/// Whether the byte at `position` is in the page cache. If it is not, the kernel starts to load its page.
+/// Whether the byte at `position` is in the page cache. If it is not, the kernel may start to load its page.
 pub(crate) fn is_cached(file: &dyn File, position: u64) -> bool {
     matches!(file.read_at_nowait(&mut [0], position), Ok(1))
 }

@@ -155,7 +155,7 @@ impl ConnectionInfo {
     /// Returns whether the mute has ended.
     pub(crate) fn unmute_if_due(&self) -> bool {
         let due = |until_us| (Duration::from_micros(until_us) <= self.accepted.elapsed()).then_some(0);
-        self.muted_until_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+        self.muted_until_us.try_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
     }
 
     /// Makes a mute due now. Returns whether there is one.

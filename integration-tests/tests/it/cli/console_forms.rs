@@ -1,10 +1,10 @@
-//! The console's forms refuse the same mistakes as the command.
+//! The console's forms refuse the same mistakes as the command, and its pages refuse records that are too large.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use ottla_integration_tests::broker::free_port;
-use ottla_integration_tests::cli::TIMEOUT;
+use ottla_integration_tests::cli::{TIMEOUT, run_with};
 use ottla_integration_tests::{Broker, BrokerOptions, http, wait_until};
 use serde_json::json;
 
@@ -45,6 +45,33 @@ fn assert_refused(broker: &Broker, path: &str, fields: &str, reason: &str) {
 fn assert_accepted(broker: &Broker, path: &str, fields: &str) {
     let response = post(broker, path, fields);
     assert!(response.starts_with("HTTP/1.1 303"), "{fields}: {response}");
+}
+
+#[test]
+fn records_beyond_the_consoles_memory_are_named_and_left_out() {
+    let broker = Broker::start_with(&[("message.max.bytes", "100000000")]);
+    assert_accepted(&broker, "topics/new", "name=t&partitions=1");
+    for line in ["before".to_owned(), "x".repeat(17 << 20), "x".repeat(65 << 20), "after".to_owned()] {
+        let output =
+            run_with(&broker.bootstrap(), &["produce", "t", "--compression", "zstd"], line.as_bytes());
+        assert!(output.status.success(), "{output:?}");
+    }
+    let get = |path: &str| request(&broker, &format!("GET /console/{path}"), "", "");
+    let list = get("records?topic=t");
+    for part in ["before", "after", "cannot show offset", "The same applies to 1 more"] {
+        assert!(list.contains(part), "{part}: {list}");
+    }
+    for path in [
+        "record/download?partition=0&offset=1",
+        "record/download?partition=0&offset=2",
+        "records/export?format=csv",
+    ] {
+        let refusal = get(&format!("{path}&topic=t"));
+        assert!(
+            refusal.starts_with("HTTP/1.1 422") && refusal.contains("use ottla consume"),
+            "{path}: {refusal}"
+        );
+    }
 }
 
 #[test]

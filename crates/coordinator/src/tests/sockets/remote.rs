@@ -7,7 +7,7 @@ use ottla_protocol::generated::alter_partition::{self, AlterPartitionRequest, Br
 use ottla_protocol::generated::create_topics::CreateTopicsResponse;
 use ottla_protocol::generated::fetch_metadata::{FetchMetadataRequest, FetchMetadataResponse};
 use ottla_protocol::wire::{Message, Reader, Writer};
-use ottla_test_support::{InTime as _, TimedOut};
+use ottla_test_support::TimedOut;
 use ottla_transport::client::{AddressBook, Client, ClientOptions, ExpectedNode};
 use tokio::task::JoinHandle;
 
