@@ -202,6 +202,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_endless_file_is_no_password() {
+        assert!(read(Path::new("/dev/zero")).unwrap_err().to_string().contains("larger than 64 MiB"));
+    }
+
+    #[test]
     fn a_password_is_literal_however_its_file_is_saved() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let password = "\"~pä\" # x ";

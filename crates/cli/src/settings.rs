@@ -121,9 +121,20 @@ pub fn remark_on_misspelled_variables() {
 /// The text of a file, in whichever encoding it was saved.
 ///
 /// # Errors
-/// When it cannot be read, or is not text.
+/// When it cannot be read, is very large, or is not text.
 pub fn read_text(path: &Path) -> Result<String> {
-    let bytes = std::fs::read(path).with_context(|| unreadable(path.display()))?;
+    const BYTES_MAX: u64 = 64 << 20;
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| {
+        std::io::Read::read_to_end(&mut std::io::Read::take(file, BYTES_MAX + 1), &mut bytes)
+    });
+    read.with_context(|| unreadable(path.display()))?;
+    anyhow::ensure!(
+        bytes.len() as u64 <= BYTES_MAX,
+        "{}: the file is larger than {} MiB",
+        path.display(),
+        BYTES_MAX >> 20
+    );
     ottla_protocol::text::decode(&bytes).with_context(|| path.display().to_string())
 }
 

@@ -265,7 +265,6 @@ impl DedicatedConnection {
     /// storage, as [`is_stored_locally`] does; it is awaited only if that matters.
     ///
     /// A throttled read fails with `ThrottlingQuotaExceeded`, and the connection then pauses by itself.
-    #[must_use]
     pub fn read<'a>(
         &'a self,
         read: &'a PartitionRead,

@@ -96,7 +96,7 @@ pub fn migrate<'a>(
         }
         notes.extend(match subjects::of_source(source, &options.selection).await {
             Ok(schemas) => subjects::compare(&schemas, target).await,
-            Err(note) => Some(note),
+            Err(note) => Some(*note),
         });
         notes.iter().for_each(|note| observer.note(note));
         let selection = &options.selection;

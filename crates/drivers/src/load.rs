@@ -163,7 +163,7 @@ fn whole(slice: &LogSlice) -> std::io::Result<Vec<u8>> {
 
 fn replay_batch(machine: &mut impl Machine, batch: &Batch<'_>) -> Result<u64, LoadError> {
     let header = batch.header();
-    let transaction = Some(header.producer_id).filter(|_| header.attributes.is_transactional());
+    let transaction = header.attributes.is_transactional().then_some(header.producer_id);
     let damaged = |error| LoadError::Batch(header.base_offset, error);
     let mut records = batch.records(DecompressLimit::STORED).map_err(damaged)?;
     let mut count = 0;

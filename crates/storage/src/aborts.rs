@@ -141,7 +141,7 @@ impl AbortIndex {
         {
             return None;
         }
-        let entries = bytes[SEAL_BYTES..].chunks_exact(ENTRY_BYTES).map(|entry| {
+        let entries = bytes[SEAL_BYTES..].as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| {
             let [producer_id, first, last, last_stable] = fields(&entry[2..]);
             AbortedTransaction {
                 producer_id: ProducerId(producer_id),

@@ -359,6 +359,8 @@ fn a_pattern_prunes_no_topic_of_an_application_and_none_with_the_wrong_files() {
         "a.connect-offsets cleanup.policy=compact",
         "a.safe ottla.deletion.protection=true",
         "ab",
+        "__beat.a",
+        "__beat.b",
     ];
     let pruned = |wanted: &[&str], scopes: &[&str]| {
         let plan = planned(&present, wanted, |it| {
@@ -371,6 +373,8 @@ fn a_pattern_prunes_no_topic_of_an_application_and_none_with_the_wrong_files() {
         plan.mistakes.is_empty().then(|| Vec::from_iter(deleted).join(" "))
     };
     assert_eq!(pruned(&["a.kept"], &["a.*"]).as_deref(), Some("a.old"));
+    assert_eq!(pruned(&["__beat.a"], &["__beat.*"]).as_deref(), Some("__beat.b"));
+    assert_eq!(pruned(&["a.kept"], &["*"]).as_deref(), Some("a.old ab"));
     assert_eq!(pruned(&["a.kept"], &["a.x-changelog", "a.safe"]).as_deref(), Some("a.x-changelog"));
     assert_eq!(
         [pruned(&["ab"], &["a.*"]), pruned(&["a.new"], &["a.*"]), pruned(&[], &["*"])],

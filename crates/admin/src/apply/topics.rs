@@ -161,8 +161,12 @@ fn prune<'a>(wanted: &Wanted, snapshot: &'a Snapshot, plan: &mut Plan) -> BTreeS
         if scopes.peek().is_none() {
             continue;
         }
-        let is_named = scopes.any(|scope| scope.prefix().is_none());
-        let owner = application_of(name, state, snapshot).filter(|_| !is_named);
+        let is_named = scopes.clone().any(|scope| scope.prefix().is_none());
+        // Only `*` matches such a name by accident.
+        let tool = (name.starts_with('_') && scopes.all(|scope| scope.name().is_empty())).then_some(
+            "its name suggests that it belongs to a tool; --prune with its prefix or name deletes it",
+        );
+        let owner = application_of(name, state, snapshot).or(tool).filter(|_| !is_named);
         match reason_to_keep(name, state, snapshot).or(owner) {
             Some(reason) => {
                 spared.insert(name.as_str());
@@ -237,7 +241,6 @@ fn application_of(name: &str, state: &TopicState, snapshot: &Snapshot) -> Option
     {
         Some("it seems to belong to Kafka Connect; --prune with its full name deletes it")
     } else {
-        name.starts_with('_')
-            .then_some("its name marks it as internal to a tool; --prune with its full name deletes it")
+        None
     }
 }

@@ -44,6 +44,14 @@ pub fn foreign_marker<'a>(value: &'a Value<'_>) -> Option<&'a str> {
     if signs.has_table && signs.has_image && signs.operation.is_some() {
         return signs.operation;
     }
+    // The first format of wal2json has all changes of a transaction in one record.
+    if let Some(Value::List(changes)) = value.get("change")
+        && changes
+            .first()
+            .is_some_and(|it| it.get("kind").and(it.get("schema")).and(it.get("table")).is_some())
+    {
+        return Some("change");
+    }
     // CockroachDB has no operation, and deletes with a null.
     let is_envelope =
         |name| matches!(name, "after" | "before" | "key" | "topic" | "updated" | "mvcc_timestamp");
@@ -122,6 +130,7 @@ mod tests {
             ("operationType", r#"{"operationType":"delete","ns":{"coll":"c"},"documentKey":{"_id":1}}"#),
             ("action", r#"{"action":"D","schema":"public","table":"t","identity":[]}"#),
             ("change_type", r#"{"source_metadata":{"table":"t","change_type":"DELETE"},"payload":{"id":1}}"#),
+            ("change", r#"{"change":[{"kind":"delete","schema":"public","table":"t","oldkeys":{}}]}"#),
             ("eventName", r#"{"eventName":"REMOVE","dynamodb":{"Keys":{}}}"#),
             ("after", r#"{"after":null,"updated":"1.0"}"#),
             ("after", r#"{"after":{"id":1}}"#),

@@ -43,6 +43,8 @@ pub struct Event {
     pub time_ns: Option<i64>,
     /// A checksum of the names of the source table, its database and its server. Tables store it.
     pub source_table: Option<u32>,
+    /// Whether it has the first row of a snapshot.
+    pub begins_snapshot: bool,
     /// Whether it has the last row of its source table in a snapshot.
     pub ends_snapshot: bool,
     /// Whether the row is a document of MongoDB.
@@ -166,6 +168,7 @@ impl Event {
         let (mut names, mut has_table) = (0_u32, false);
         for (name, member) in value.get("source").into_iter().flat_map(Value::members) {
             match (name, member.as_str()) {
+                ("snapshot", Some("first")) => event.begins_snapshot = true,
                 ("snapshot", Some("last" | "last_in_data_collection")) => event.ends_snapshot = true,
                 ("name" | "db" | "keyspace" | "shard" | "schema" | "table" | "collection", Some(text))
                     if !text.is_empty() =>

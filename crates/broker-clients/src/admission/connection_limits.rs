@@ -75,8 +75,7 @@ impl ConnectionLimits {
         let config = &self.config;
         let limit = |count: usize| (count < i32::MAX as usize).then_some(count);
         let rate = |count: usize| limit(count).and_then(|rate| u32::try_from(rate).ok());
-        let exempt_listener =
-            Some(config.inter_broker_listener.clone()).filter(|_| config.listeners.len() > 1);
+        let exempt_listener = (config.listeners.len() > 1).then(|| config.inter_broker_listener.clone());
         let descriptors = runner::descriptors_max();
         let mut listeners: HashMap<String, ListenerLimits> = listeners.into_iter().collect();
         if let Some(name) = &exempt_listener {

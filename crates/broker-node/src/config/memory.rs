@@ -143,14 +143,14 @@ mod tests {
     #[test]
     fn default_budgets_shrink_to_the_limit_but_not_below_their_floors() {
         assert_eq!(fitted("", u64::MAX >> 21), [1024, 1024, 512, 256, 256, 128]);
-        assert_eq!(fitted("", 4096), [788, 788, 394, 197, 197, 98]);
-        assert_eq!(fitted("ottla.registry.listener=127.0.0.1:0", 4096), [696, 696, 348, 174, 174, 87]);
+        assert_eq!(fitted("", 4096), [645, 645, 322, 161, 161, 80]);
+        assert_eq!(fitted("ottla.registry.listener=127.0.0.1:0", 4096), [583, 583, 291, 145, 145, 72]);
         assert_eq!(fitted("queued.max.request.bytes=-1", 64), [133, 133, 66, 33, 100, 16]);
     }
 
     #[test]
     fn budgets_that_are_set_stay_and_leave_less_for_the_others() {
-        assert_eq!(fitted("ottla.groups.bytes.max=1073741824", 4096), [1024, 1024, 271, 135, 135, 67]);
+        assert_eq!(fitted("ottla.groups.bytes.max=1073741824", 4096), [1024, 1024, 179, 89, 100, 44]);
         assert_eq!(fitted("queued.max.request.bytes=536870912", 64), [133, 512, 66, 33, 512, 256]);
         assert_eq!(fitted("ottla.groups.bytes.max=9223372036854775807", 4096)[2], 66);
     }

@@ -6,7 +6,7 @@ use ottla_admin::names::nearest;
 use ottla_client_sdk::{PatternType, QuotaEntity, QuotaKey, ResourceType};
 
 use super::files::{Contents, Source};
-use super::format::{self, QUOTA_KEYS, RESOURCE_KEYS, count, name};
+use super::format::{self, QUOTA_KEYS, RESOURCE_KEYS, name};
 use super::yaml::{Node, Parsed};
 use crate::acl::{self, ResourcePattern};
 
@@ -24,13 +24,19 @@ pub(super) fn read(document: &Node, source: &Source<'_>, contents: &mut Contents
     if let Some(second) = document.entries("a resource")?.iter().filter(|it| &*it.key == "kind").nth(1) {
         return Err(second.repeated());
     }
-    let kind = document.required("kind", name)?;
+    let kind = document.required("kind", |text| match text.is_ascii() {
+        true => name(text),
+        false => Err("it has characters that are not ASCII".to_owned()),
+    })?;
     if ["List", "KafkaTopicList", "KafkaUserList"].contains(&kind.as_str()) {
         // The topics of a list that seems empty would be pruned.
         document.check_own_keys()?;
         document.check_keys(&kind, &["apiVersion", "kind", "metadata", "items"])?;
         for item in document.get("items").map_or(Ok(&[][..]), |items| items.list("items"))? {
             let read = read(item, source, contents);
+            if contents.budget.is_exhausted() {
+                return read;
+            }
             contents.keep(read, source);
         }
         return Ok(());
@@ -62,6 +68,15 @@ pub(super) fn read(document: &Node, source: &Source<'_>, contents: &mut Contents
     read_spec(document, metadata, source, contents)
 }
 
+fn count<T: std::str::FromStr + From<i8> + PartialOrd>(text: &str) -> Result<T, String> {
+    let count = format::count(text)?;
+    if text.starts_with('0') {
+        Err("Kubernetes reads a number with a leading 0 as octal: remove the 0".to_owned())
+    } else {
+        Ok(count)
+    }
+}
+
 /// A template writes an optional text that has no value as `""`.
 fn unless_empty<T>(node: &Node, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Parsed<Option<T>> {
     node.get(key).filter(|it| it.as_text() != Some("")).map(|it| it.parse(key, parse)).transpose()
@@ -82,7 +97,12 @@ fn check_cluster(metadata: &Node, source: &Source<'_>, contents: &mut Contents) 
 
 /// Whether an annotation tells Strimzi's operator to leave the resource alone.
 fn is_unmanaged(metadata: &Node) -> bool {
-    let has = |key, value| metadata.get("annotations").and_then(|it| it.get(key)?.as_text()) == Some(value);
+    let has = |key, value| {
+        metadata
+            .get("annotations")
+            .and_then(|it| it.get(key)?.as_text())
+            .is_some_and(|it| it.eq_ignore_ascii_case(value))
+    };
     has("strimzi.io/managed", "false") || has("strimzi.io/pause-reconciliation", "true")
 }
 
@@ -150,6 +170,9 @@ fn user(document: &Node, metadata: &Node, source: &Source<'_>, contents: &mut Co
         })?;
         for rule in authorization.get("acls").map_or(Ok(&[][..]), |acls| acls.list("acls"))? {
             let read = acls(rule, &format!("User:{user}"), source, contents);
+            if contents.budget.is_exhausted() {
+                return read;
+            }
             contents.keep(read, source);
         }
     }

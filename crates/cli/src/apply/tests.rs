@@ -160,6 +160,15 @@ fn mistakes_have_their_lines_and_never_show_a_password() {
             "more than 200000 ACLs",
         ),
         (&format!("topics: {}{}", "[".repeat(40), "]".repeat(40)), "1: values are nested more than 32"),
+        (&format!("{TOPIC}spec: {{partitions: 010}}"), "4: partitions: Kubernetes reads"),
+        (
+            &format!(
+                "apiVersion: kafka.strimzi.io/v1\nkind: KafkaUser\nmetadata: {{name: {long}}}\nspec: {{authorization: {{type: simple, acls: [{}]}}}}",
+                "{resource: {type: cluster}, operations: [Alter, Describe, Create]},".repeat(1000)
+            ),
+            "64 MiB of text",
+        ),
+        ("kind: ＫａｆｋａＴｏｐｉｃ", "1: kind: it has characters that are not ASCII"),
         ("topics: [{name: !secret a}]", "1: YAML tags are not supported"),
         ("kind: Service\napiVersion: v1\nkind: KafkaTopic", "3: the key kind occurs twice"),
         (&format!("{TOPIC}spec: {{partitions: 1, partitions: 2}}"), "4: the key partitions occurs twice"),

@@ -208,7 +208,6 @@ pub(crate) fn readable_end(data: &PartitionData, isolation: Isolation) -> i64 {
 
 /// Whether it is known that an offset is not in tiered storage. Brokers that do not report the start of their local log may have
 /// a tiered storage of their own, so there the topic has to be compacted.
-#[must_use]
 pub fn is_stored_locally<'a>(
     client: &'a Client,
     place: &'a TopicPartition,

@@ -41,7 +41,6 @@ impl SingleFetcher {
     ///
     /// A batch that is too large and a gap both leave a partition empty. So an empty partition is read again on its own if it may have a
     /// gap: because its topic `is_compacted`, it has an open transaction, or the size of its batch cannot have been the reason.
-    #[must_use]
     pub fn peek<'a>(
         &'a self,
         leader: i32,

@@ -87,6 +87,11 @@ impl Content {
     }
 }
 
+/// Parsing its value would delay all other pages, so that is done only if the visitor asks for a field.
+fn is_large(record: &ConsumerRecord) -> bool {
+    record.value().is_some_and(|value| value.len() > 1 << 20)
+}
+
 pub(super) struct Contents {
     pub key: Content,
     pub value: Content,
@@ -136,7 +141,7 @@ impl<'a> Decoding<'a> {
 
     /// The summary of a Debezium event, unless the user has chosen a view for values.
     pub async fn change_event(&self, record: &ConsumerRecord) -> Option<Html> {
-        if self.views.value != View::Auto {
+        if self.views.value != View::Auto || is_large(record) {
             return None;
         }
         let view = self.in_time(self.visit.decoder.view(record, Part::Value)).await?;
@@ -145,7 +150,7 @@ impl<'a> Decoding<'a> {
 
     /// The fields of the value that can become columns.
     pub async fn fields(&self, record: &ConsumerRecord) -> Vec<(Path, Cell)> {
-        if !matches!(self.views.value, View::Auto | View::Json) {
+        if !matches!(self.views.value, View::Auto | View::Json) || is_large(record) {
             return Vec::new();
         }
         self.in_time(fields_of(&self.visit.decoder, record)).await.unwrap_or_default()

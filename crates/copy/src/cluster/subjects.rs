@@ -26,7 +26,7 @@ pub(crate) struct TopicSchema {
 }
 
 /// The schemas of the selected topics. It is empty if `_schemas` itself is selected or excluded, or may not be read.
-pub(crate) async fn of_source(source: &Client, selection: &Selection) -> Result<Vec<TopicSchema>, Note> {
+pub(crate) async fn of_source(source: &Client, selection: &Selection) -> Result<Vec<TopicSchema>, Box<Note>> {
     if selection.has_topic(TOPIC) || selection.skips_schemas {
         return Ok(Vec::new());
     }
@@ -51,12 +51,12 @@ pub(crate) async fn compare(schemas: &[TopicSchema], target: &Client) -> Option<
     }
     match read(target, Side::Target).await {
         Ok((present, _)) => note_of_conflicts(&present.merge(&registry).conflicting),
-        Err(note) => Some(note),
+        Err(note) => Some(*note),
     }
 }
 
 /// A cluster's schemas, if the user may read them, and the names of its topics. No request is denied.
-async fn read(client: &Client, side: Side) -> Result<(Registry, BTreeSet<String>), Note> {
+async fn read(client: &Client, side: Side) -> Result<(Registry, BTreeSet<String>), Box<Note>> {
     let (admin, brokers) = (client.admin(), Brokers::new(client, side));
     let reading = async {
         let topics = admin.list_topics().await.map_err(|error| error.to_string())?;
@@ -76,11 +76,11 @@ async fn read(client: &Client, side: Side) -> Result<(Registry, BTreeSet<String>
     };
     let read = tokio::time::timeout(READ_MAX, reading).await;
     read.unwrap_or_else(|_| Err("the request timed out".to_owned())).map_err(|why: String| {
-        Note::new(
+        Box::new(Note::new(
             SUBJECT,
             format!("their ids cannot be compared, since {TOPIC} cannot be read: {why}"),
             "check that the source and the target have the same schemas under the ids that the records use",
-        )
+        ))
     })
 }
 

@@ -40,7 +40,7 @@ pub(super) fn show_bytes(bytes: &Bytes, printer: &mut Printer) -> io::Result<boo
         printer.failure(0, &why, bytes)?;
         return Ok(false);
     }
-    let whole = bytes[HEAD_BYTES..].chunks_exact(ENTRY_BYTES);
+    let whole = bytes[HEAD_BYTES..].as_chunks::<ENTRY_BYTES>().0.iter().map(|entry| &entry[..]);
     let entries: Vec<_> = whole.take(usize::try_from(count).unwrap_or(0)).collect();
     let end = HEAD_BYTES + entries.len() * ENTRY_BYTES;
     let mut earlier = earlier(bytes, end, entries.len());

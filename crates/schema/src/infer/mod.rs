@@ -199,7 +199,11 @@ impl Node {
 /// microseconds.
 fn is_timestamp(text: &str) -> bool {
     Timestamp::parse(text).is_some_and(|Timestamp { nanos, is_utc, .. }| {
-        is_utc && nanos % 1000 == 0 && TIMESTAMP_SECONDS.contains(&nanos.div_euclid(SECOND))
+        // A leap second would become the next one.
+        is_utc
+            && !text.contains(":60")
+            && nanos % 1000 == 0
+            && TIMESTAMP_SECONDS.contains(&nanos.div_euclid(SECOND))
     })
 }
 

@@ -226,7 +226,7 @@ impl<'a> Translator<'a> {
                 let copy = if repeated.width == 1 { Cost { width: 0, ..repeated } } else { repeated };
                 total.add(copy, more);
                 repeated.add(copy, more);
-                last = Some(repeated).filter(|_| self.rest.starts_with('{'));
+                last = self.rest.starts_with('{').then_some(repeated);
                 continue;
             }
             (start, atomics) = (Some(self.out.len()), self.atomics);

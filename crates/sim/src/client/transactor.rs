@@ -272,7 +272,7 @@ impl Transactor {
     fn prepare(&mut self, env: &mut Env, history: &mut History) {
         if !env.is_healed && self.current.producer.is_some() && env.random.one_in(MISHAP_ODDS) {
             let old = std::mem::replace(&mut self.current, Incarnation::new(env));
-            self.zombie = Some(old).filter(|_| !env.random.one_in(3));
+            self.zombie = (!env.random.one_in(3)).then_some(old);
             env.trace.count(if self.zombie.is_some() { "zombies" } else { "producers vanished" });
         }
         self.is_zombies_turn = self.zombie.is_some() && env.random.one_in(2);

@@ -141,7 +141,7 @@ impl ProducerStates {
             return Err("unexpected data after the producers");
         }
         let mut states = Self::default();
-        for entry in entries.chunks_exact(ENTRY_BYTES) {
+        for entry in entries.as_chunks::<ENTRY_BYTES>().0 {
             let (producer_id, mut entry) = decode_entry(entry, now_ms).ok_or(too_short)?;
             if has_earlier {
                 decode_earlier(&mut earlier, &mut entry).ok_or("the earlier batches are incomplete")?;

@@ -168,16 +168,7 @@ impl State {
 
     /// Adds the options that the table remembers to any advice to start a new table, which would lack them.
     pub(crate) fn with_options(&self, advice: &str) -> String {
-        let method = &self.decoding.current;
-        let options = [
-            (self.is_upsert, " --upsert"),
-            (method.infers(), " --infer-schema"),
-            (method.has_file(), " --schema-file FILE"),
-            (method.is_binary, " --value-type binary"),
-        ];
-        let options: String =
-            options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, text)| text).collect();
-        advice.replace("--table NAME", &format!("--table NAME{options}"))
+        self.decoding.current.with_options(advice, self.is_upsert)
     }
 
     pub(crate) fn advise(&self, error: TableError) -> TableError {

@@ -106,6 +106,20 @@ fn number(value: &Value<'_>) -> Option<Decimal> {
     }
 }
 
+/// Gives all numbers within a value the spelling that they have in a `string` column.
+pub(super) fn shorten_numbers(value: &mut Value<'_>) {
+    match value {
+        Value::List(elements) => elements.iter_mut().for_each(shorten_numbers),
+        Value::Map(entries) => entries.iter_mut().for_each(|(_, value)| shorten_numbers(value)),
+        Value::Double(_) | Value::Decimal(_) => {
+            if let Some(number) = number(value) {
+                *value = Value::Number(number.to_string().into());
+            }
+        }
+        _ => {}
+    }
+}
+
 fn text<'a>(value: &'a Value<'_>) -> Cow<'a, str> {
     number(value).map_or_else(|| value.to_text(), |number| number.to_string().into())
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_schema::typed::Value;
 
 use super::batch::{Batch, Column};
-use super::cast::cell;
+use super::cast::{cell, shorten_numbers};
 use super::decode::Decoder;
 use super::encode::OpenFile;
 use super::layout::{Kind, Layout, Node, make_optional};
@@ -218,7 +218,10 @@ impl<'a> Assembler<'a> {
         }
         match members.len() {
             1 if self.columns.is_union(node.id) => members.remove(0).1,
-            _ => Value::Map(members),
+            _ => {
+                members.iter_mut().for_each(|(_, value)| shorten_numbers(value));
+                Value::Map(members)
+            }
         }
     }
 }

@@ -101,6 +101,22 @@ impl TableDecoding {
 }
 
 impl Method {
+    /// The options that select it, each after a space.
+    pub fn options(&self) -> String {
+        let options = [
+            (self.infers(), " --infer-schema"),
+            (self.has_file(), " --schema-file FILE"),
+            (self.is_binary, " --value-type binary"),
+        ];
+        options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, text)| text).collect()
+    }
+
+    /// Adds them to any advice to start a new table.
+    pub fn with_options(&self, advice: &str, is_upsert: bool) -> String {
+        let upsert = if is_upsert { " --upsert" } else { "" };
+        advice.replace("--table NAME", &format!("--table NAME{upsert}{}", self.options()))
+    }
+
     pub fn has_file(&self) -> bool {
         matches!(self.schema, Some(ValueSchema::File(_)))
     }

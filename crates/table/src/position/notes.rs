@@ -1,6 +1,6 @@
 //! What a table's position stores besides offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -65,6 +65,9 @@ pub struct UpsertNotes {
     pub source_tables: SourceTables,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot: Option<SourceSnapshot>,
+    /// Checksums of the names of the fields that have had text which is no decimal in Base64.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub text_fields: BTreeSet<u32>,
     /// The last truncation of each of the source tables that were truncated last.
     #[serde(alias = "truncation", deserialize_with = "truncations", skip_serializing_if = "Vec::is_empty")]
     pub truncations: Vec<Truncation>,
@@ -75,7 +78,7 @@ pub struct UpsertNotes {
     pub accepted: BTreeMap<String, i64>,
 
     /// Ottla 0.1.4 has continued after these incidents: keys with other fields, placeholders in the column `value`,
-    /// records of a key in an unknown order, and a second snapshot.
+    /// records of a key in an unknown order, and a second snapshot. The last is also set if it is unknown whether one was complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other_key_fields: Option<KeyFields>,
     pub partial_texts: u64,
@@ -86,6 +89,16 @@ pub struct UpsertNotes {
     /// It has also stored this, which is no longer needed.
     #[serde(skip_serializing, deserialize_with = "ignore")]
     pub has_partial_rows: (),
+}
+
+impl SourceTables {
+    pub fn with(self, table: Option<u32>) -> SourceTables {
+        match (self, table) {
+            (SourceTables::Unnamed, Some(table)) => SourceTables::One(table),
+            (SourceTables::One(known), Some(table)) if known != table => SourceTables::Several,
+            (known, _) => known,
+        }
+    }
 }
 
 /// The source tables that the events of the rows name.
@@ -106,6 +119,10 @@ pub struct SourceSnapshot {
     /// The number of rows that it has neither added nor replaced.
     pub older_rows: u64,
     pub has_updates: bool,
+    /// The source tables that its rows name.
+    pub source_tables: SourceTables,
+    /// Whether compaction may have removed some of its records.
+    pub is_compacted: bool,
     /// The highest timestamp of its records.
     pub last_ms: i64,
     /// Whether the event that Debezium has marked as its last has been read.

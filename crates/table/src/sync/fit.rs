@@ -78,6 +78,9 @@ impl Fit {
             true if method.has_file() => "the schema file fits none of the next records".to_owned(),
             true => "no schema was found for any of the next records".to_owned(),
             false if self.unfit_run < UNFIT_RUN_MIN => return Ok(()),
+            false if method.infers() => format!(
+                "at least {UNFIT_RUN_MIN} consecutive records do not fit the schema, or have only fields beyond its limit of columns"
+            ),
             false => format!("at least {UNFIT_RUN_MIN} consecutive records do not fit the schema"),
         };
         let options = if method.infers() { "" } else { "--registry, --schema-file and " };
@@ -97,7 +100,7 @@ pub(super) fn check_rounding(observed: &Observed, accepted: &[String]) -> Result
         Some(column) if !accepted.iter().any(|id| id == ROUNDED_NUMBERS) => Err(TableError::paused(
             format!("column {column} is a double, and would round a large whole number in the next records"),
             &format!(
-                "declare the field as an integer or a decimal in a --schema-file, or keep the exact number only in \
+                "if the records have no schema id, declare the field as an integer or a decimal in a --schema-file; otherwise keep the exact number only in \
                  kafka_raw with --accept {ROUNDED_NUMBERS}"
             ),
         )),

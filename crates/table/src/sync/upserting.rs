@@ -157,6 +157,7 @@ impl Turn<'_> {
             upserting.upserter.notes.missed_tombstone = self.slot.wait(held, check).await?;
             check_tombstones(&upserting.upserter.notes)?;
             upserting.upserter.notes.began_compacted |= upserting.tombstones.is_first_load();
+            upserting.upserter.has_gap = true;
             queue.accept_gap();
         }
         visited

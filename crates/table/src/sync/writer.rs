@@ -16,7 +16,7 @@ use super::tombstones::IDLE_COMMIT_MS;
 use super::upserting::{Upserting, readable_ms};
 use super::{EventKind, Shared, consent};
 use crate::catalog::TableError;
-use crate::commit::{Opening, Outcome, Table};
+use crate::commit::{Opening, Outcome, State, Table};
 use crate::continuity::{Survey, check_complete, is_same_topic};
 use crate::maintenance::Retyping;
 use crate::position::{Position, UpsertNotes};
@@ -107,9 +107,27 @@ impl TableWriter {
             Step { error: Some(error), ..Step::default() }
         });
         if let Some(table) = &self.table {
-            step.error = step.error.map(|error| table.state.advise(error));
+            step.error = step.error.map(|error| self.advise(&table.state, error));
         }
         step
+    }
+
+    /// A table stores options and answers only together with the rows to which they apply, so the next command needs them again.
+    fn advise(&self, table: &State, error: TableError) -> TableError {
+        let TableError::Paused { problem, remedy } = error else { return error };
+        let method = &self.shared.decoding.applied_to(&table.decoding).current;
+        let (mut remedy, accepted) =
+            (method.with_options(&remedy, table.is_upsert), &self.shared.options.accepted);
+        if remedy.contains("--accept ") && *method != table.decoding.current {
+            remedy += &format!("; the table has not stored its options yet, so repeat{}", method.options());
+        }
+        if remedy.contains("--accept ") && !accepted.is_empty() {
+            remedy += &format!(
+                "; --accept {} does not answer this, so correct it, or keep it if it has answered an earlier pause",
+                accepted.join(" --accept ")
+            );
+        }
+        TableError::Paused { problem, remedy }
     }
 
     /// The number of unread offsets; `None` if it takes a survey to tell.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use ottla_admin::changes::{self, Effect, Event, EventError, RowChange};
 use ottla_admin::schemas::View;
-use ottla_schema::typed::Value;
+use ottla_schema::typed::{Type, Value};
 
 use crate::data::{Body, Key, Record};
 use crate::decoding::Resolved;
@@ -26,6 +26,7 @@ pub(crate) struct Change<'a> {
     pub key_kind: Option<KeyKind>,
     /// The fields for which Debezium has sent its placeholder. A typed body has null in them.
     pub unchanged: Vec<String>,
+    is_inferred: bool,
 }
 
 /// A record, for messages.
@@ -85,12 +86,19 @@ impl Change<'_> {
             key: decoded_key.as_ref(),
             key_kind,
             unchanged,
+            is_inferred: resolved.is_inferred,
         })
     }
 
     pub fn place(&self) -> Place {
         let Record { timestamp_ms, partition, offset, .. } = self.record;
         Place { timestamp_ms, partition, offset }
+    }
+
+    /// Whether the row's schema is inferred, and lacks this field.
+    pub fn is_uninferred(&self, field: &str) -> bool {
+        self.is_inferred
+            && !matches!(&self.body, Body::Typed { root: Type::Record(record), .. } if record.fields.iter().any(|it| it.name == field))
     }
 
     pub fn time_ns(&self) -> Option<i64> {

@@ -88,9 +88,7 @@ impl Consent {
         let id = checksum(format!("{} {} {earlier_ms}", self.table_uuid, entries.join(" ")).as_bytes());
         let id = format!("{id:08x}");
         if !self.ids.contains(&id) {
-            // An earlier consent is stored only with the rows to which it applies.
-            let others = if self.ids.is_empty() { "" } else { "; keep the other --accept options" };
-            let remedy = format!("{remedy}; to {effect}, run `ottla table sync` with --accept {id}{others}");
+            let remedy = format!("{remedy}; to {effect}, run `ottla table sync` with --accept {id}");
             return Err(TableError::paused(problem, &remedy));
         }
         let until_ms = timestamp_ms.map_or(i64::MAX, |timestamp_ms| timestamp_ms.max(self.now_ms));

@@ -12,10 +12,13 @@ use ottla_schema::typed::{Decimal, Value};
 use super::Change;
 use crate::columns::sql_name;
 use crate::data::Body;
+use crate::source::checksum;
 
 /// Of the further rows of a turn, only those with padding are examined.
 const ROWS_MAX: usize = 1000;
 const FIELDS_MAX: usize = 2000;
+/// Each snapshot of the table has these.
+const STORED_FIELDS_MAX: usize = 100;
 /// Longer values are more likely UUIDs and hashes.
 const BYTES_MAX: usize = 14;
 /// Without padding or a telling name, so many different values are needed.
@@ -60,11 +63,17 @@ impl DecimalWatch {
         }
     }
 
-    /// The fields that seem to be decimals, each with one of its values.
-    pub fn take_suspects(&mut self) -> Vec<(String, String)> {
-        let suspects =
-            self.fields.iter().filter_map(|(name, it)| Some((name.clone(), it.suspect(name)?.clone())));
-        let suspects = suspects.collect();
+    /// The fields that seem to be decimals, each with one of its values. `text_fields` keeps those that are cleared for later runs.
+    pub fn take_suspects(&mut self, text_fields: &mut BTreeSet<u32>) -> Vec<(String, String)> {
+        let mut suspects = Vec::new();
+        for (name, evidence) in &self.fields {
+            let id = checksum(name.as_bytes());
+            if evidence.is_text && text_fields.len() < STORED_FIELDS_MAX {
+                text_fields.insert(id);
+            } else if !text_fields.contains(&id) {
+                suspects.extend(evidence.suspect(name).map(|example| (name.clone(), example.clone())));
+            }
+        }
         self.rows = 0;
         self.fields.retain(|_, evidence| evidence.is_text);
         suspects
@@ -143,7 +152,7 @@ mod tests {
         for value in values {
             watch.add_row(&Value::parse_json(format!(r#"{{"{name}":{value}}}"#).as_bytes()).unwrap());
         }
-        !watch.take_suspects().is_empty()
+        !watch.take_suspects(&mut BTreeSet::new()).is_empty()
     }
 
     fn quoted(words: &str) -> Vec<String> {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::consent::{Consent, Incident, Pause};
 use super::earlier::EarlierRows;
 use super::index::Entry;
-use super::{KeyHash, Place};
+use super::{Change, KeyHash, Place};
 use crate::catalog::TableError;
 use crate::data::{Cell, Edits, Part};
 use crate::position::UpsertNotes;
@@ -53,18 +53,21 @@ impl PartialRows {
     /// `previous` is the row that `row` replaces, and `partial` is what [`PartialRows::remove`] has returned for it.
     pub fn add(
         &mut self,
-        (key, row, place): (KeyHash, Entry, Place),
-        fields: Vec<(String, Option<Part>)>,
+        (key, row): (KeyHash, Entry),
+        change: &Change<'_>,
+        parts: Vec<Option<Part>>,
         previous: Option<Entry>,
         partial: Option<PartialRow>,
     ) {
         let earlier = partial.map(|row| row.values).unwrap_or_default();
-        let values = Vec::from_iter(fields.into_iter().map(|(name, part)| {
+        let values = Vec::from_iter(change.unchanged.iter().cloned().zip(parts).map(|(name, part)| {
             let origin = earlier.iter().find(|it| it.part == part).map_or(previous, |it| it.origin);
+            // An inferred field without a column has had no value in any row, whereas a declared one is left out on purpose.
+            let origin = origin.filter(|_| part.is_some() || !change.is_uninferred(&name));
             Unchanged { name, part, origin }
         }));
         self.values += values.len();
-        self.rows.insert(key, PartialRow { row, place, values });
+        self.rows.insert(key, PartialRow { row, place: change.place(), values });
     }
 
     /// Returns the cells to replace, and the keys whose rows get a `kafka_error` with them.

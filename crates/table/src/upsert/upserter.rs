@@ -46,6 +46,8 @@ pub(crate) struct Upserter {
     partial_rows: PartialRows,
     doubts: Doubts,
     decimals: DecimalWatch,
+    /// Whether compaction has removed unread records since the table last caught up.
+    pub has_gap: bool,
     pub consent: Consent,
     pub notes: UpsertNotes,
     changes: RowChanges,
@@ -69,6 +71,7 @@ impl Upserter {
             partial_rows: PartialRows::default(),
             doubts: Doubts::default(),
             decimals: DecimalWatch::default(),
+            has_gap: false,
             consent: Consent::default(),
             notes: UpsertNotes::default(),
             changes: RowChanges::default(),
@@ -138,7 +141,7 @@ impl Upserter {
         if self.notes.snapshot.is_some_and(|snapshot| snapshots::is_after(change, &snapshot))
             && change.effect != Effect::Truncate
         {
-            snapshots::check(&mut self.notes, &self.consent)?;
+            snapshots::check(&mut self.notes, self.has_gap, &self.consent)?;
             self.notes.snapshot = None;
         }
         match self.ties.since_truncation(change) {
@@ -170,14 +173,19 @@ impl Upserter {
             self.changes.updated += u64::from(previous.is_some());
             if !parts.is_empty() || change.error == Some(EventError::PartialDocument) {
                 let row = self.index.get(key).expect("the row has just been added");
-                let fields = change.unchanged.iter().cloned().zip(parts).collect();
-                self.partial_rows.add((key, row, change.place()), fields, previous, partial);
+                self.partial_rows.add((key, row), change, parts, previous, partial);
             }
             self.decimals.observe(change);
             previous
         };
         if change.effect == Effect::Snapshot {
-            snapshots::count(change, previous.is_some(), || self.index.keys() as u64, &mut self.notes);
+            snapshots::count(
+                change,
+                previous.is_some(),
+                self.index.keys() as u64,
+                self.has_gap,
+                &mut self.notes,
+            );
         }
         self.note_order(key, change, order, previous);
         self.deleted.extend(previous);
@@ -230,11 +238,7 @@ impl Upserter {
             ));
         }
         if change.effect != Effect::Delete {
-            notes.source_tables = match (notes.source_tables, change.source_table()) {
-                (SourceTables::Unnamed, Some(table)) => SourceTables::One(table),
-                (SourceTables::One(known), Some(table)) if known != table => SourceTables::Several,
-                (known, _) => known,
-            };
+            notes.source_tables = notes.source_tables.with(change.source_table());
             key_fields::check(change, notes, &self.consent)?;
             // Only a value shows that the registry is the right one.
             notes.keys = notes.keys.or(change.key_kind);
@@ -301,9 +305,10 @@ impl Upserter {
     /// The table has read all records. `is_final` tells whether the command does not wait for further ones.
     pub fn check_end(&mut self, is_final: bool) -> Result<(), TableError> {
         self.notes.loading_since_ms = None;
+        let has_gap = std::mem::take(&mut self.has_gap);
         match self.notes.snapshot {
             Some(snapshot) if is_final || snapshot.is_finished => {
-                snapshots::check(&mut self.notes, &self.consent)
+                snapshots::check(&mut self.notes, has_gap, &self.consent)
             }
             _ => Ok(()),
         }
@@ -331,7 +336,7 @@ impl Upserter {
     }
 
     fn check_decimals(&mut self) -> Result<(), TableError> {
-        let mut suspects = self.decimals.take_suspects();
+        let mut suspects = self.decimals.take_suspects(&mut self.notes.text_fields);
         suspects.retain(|(name, _)| !Incident::Base64.is_accepted(name, None, &self.notes));
         let Some((_, example)) = suspects.first() else { return Ok(()) };
         let names = Vec::from_iter(suspects.iter().map(|(name, _)| name.as_str()));

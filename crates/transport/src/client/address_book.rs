@@ -89,7 +89,7 @@ impl AddressBook {
 pub(super) fn named_host(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let is_ip = address.parse::<SocketAddr>().is_ok() || host.parse::<IpAddr>().is_ok();
-    Some((host, port.parse().ok()?)).filter(|_| !is_ip)
+    (!is_ip).then_some((host, port.parse().ok()?))
 }
 
 /// One host name. Its addresses have no meaningful port, since all listeners of the host share them.

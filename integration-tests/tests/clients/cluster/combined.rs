@@ -186,19 +186,19 @@ fn whichever_of_three_combined_nodes_is_killed_the_others_go_on() {
     let history = History::begin(&cluster);
     let mut member = Member::join(&cluster.bootstrap(), TOPIC);
     member.read_and_commit(PARTITIONS);
-    for index in 0..3 {
-        cluster.brokers[index].kill();
+    for broker in &mut cluster.brokers {
+        broker.kill();
         history.wait_for_progress();
         member.check();
         member.read_and_commit(PARTITIONS);
-        cluster.brokers[index].start();
-        cluster.brokers[index].wait_ready();
+        broker.start();
+        broker.wait_ready();
         history.wait_for_full_isrs();
     }
-    for index in 0..3 {
-        cluster.brokers[index].stop();
-        cluster.brokers[index].start();
-        cluster.brokers[index].wait_ready();
+    for broker in &mut cluster.brokers {
+        broker.stop();
+        broker.start();
+        broker.wait_ready();
         history.wait_for_full_isrs();
         history.wait_for_progress();
     }

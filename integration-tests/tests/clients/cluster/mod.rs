@@ -40,12 +40,12 @@ fn whichever_broker_is_killed_a_group_keeps_what_it_committed() {
     let history = History::begin(&cluster);
     let mut member = Member::join(&cluster.bootstrap(), TOPIC);
     member.read_and_commit(PARTITIONS);
-    for index in 0..3 {
-        cluster.brokers[index].kill();
+    for broker in &mut cluster.brokers {
+        broker.kill();
         member.check();
         member.read_and_commit(PARTITIONS);
-        cluster.brokers[index].start();
-        cluster.brokers[index].wait_ready();
+        broker.start();
+        broker.wait_ready();
         history.wait_for_full_isrs();
     }
     member.check();

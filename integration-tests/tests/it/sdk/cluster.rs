@@ -99,12 +99,12 @@ fn leaders_are_killed_and_every_record_is_there_once_and_in_order() {
         });
     };
     progress();
-    for index in 0..3 {
+    for broker in &mut cluster.brokers {
         // Each leads one partition.
-        cluster.brokers[index].kill();
+        broker.kill();
         progress();
-        cluster.brokers[index].start();
-        cluster.brokers[index].wait_ready();
+        broker.start();
+        broker.wait_ready();
         wait_until(TIMEOUT, "all replicas to be in sync", || {
             let topic = runtime.block_on(client.admin().describe_topic(TOPIC)).ok()?;
             topic.partitions.iter().all(|partition| partition.in_sync_replicas.len() == 3).then_some(())

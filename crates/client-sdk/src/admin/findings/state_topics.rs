@@ -60,7 +60,6 @@ impl Shortage {
 }
 
 /// The finding that transactions cannot proceed. `topics` are all topics of the cluster.
-#[must_use]
 pub fn transaction_outage<'a>(admin: &'a Admin, topics: &'a [Topic]) -> BoxFuture<'a, Option<Finding>> {
     Box::pin(async move { Some(Shortage::of(admin, topics, TRANSACTIONS_TOPIC, None).await?.finding()) })
 }

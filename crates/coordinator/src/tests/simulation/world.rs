@@ -419,7 +419,7 @@ pub(super) async fn write(
     rng: SeededRng,
     of: &'static str,
 ) {
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let name = format!("{of}{number}");
         loop {
             let answer = handle.create_topics(creation(&name, 1)).await;

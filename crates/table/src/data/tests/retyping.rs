@@ -135,6 +135,11 @@ fn a_struct_that_becomes_something_else_is_stored_as_json() {
         "string",
         &["{itemId:1,tags:[2,3]}", "{a:4}", "5"],
     );
+    let (mut table, numbers) = (Table::new(), avro_record("Item", &[("a", "double"), ("b", &decimal(9, 4))]));
+    table.push(&avro(&[("n", &numbers)]), r#"{"n":{"a":1,"b":2.5}}"#);
+    table.commit();
+    table.push(&avro(&[("n", "int")]), r#"{"n":5}"#);
+    assert_eq!(table.rows(), ["n={a:1,b:2.5}", "n=5"]);
 }
 
 #[test]

@@ -444,6 +444,72 @@ fn another_snapshot_pauses_the_table_only_if_it_lacks_rows() {
     lake.upsert([at(change("c", 5), 0, 6)]);
 }
 
+/// The records of a snapshot of a source table, one millisecond apart.
+fn snapshot_of(table: &str, ids: std::ops::Range<i64>, first_ms: i64) -> Vec<Value> {
+    let record = |id| {
+        let mut record = plain("r", table, id, json!({"id": id}));
+        let mut event: Value = serde_json::from_str(record["value"].as_str().expect("text")).expect("JSON");
+        event["source"]["snapshot"] = if id == ids.start { "first" } else { "true" }.into();
+        record["value"] = event.to_string().into();
+        at(record, 0, first_ms + id)
+    };
+    ids.clone().map(record).collect()
+}
+
+#[test]
+fn a_restarted_snapshot_is_counted_anew_and_one_with_only_other_keys_pauses_the_table() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.upsert(snapshot_of("a", 0..6, 100));
+    let again = snapshot_of("a", 0..6, 300);
+    lake.upsert([&snapshot_of("a", 0..3, 200), &again, &again[4..]].concat());
+    assert_eq!(lake.warnings(), "[]");
+    lake.send(snapshot_of("a", 6..8, 400));
+    lake.accept("", "lacks 6 rows");
+}
+
+#[test]
+fn a_snapshot_of_one_of_several_source_tables_does_not_pause_the_table() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.upsert([snapshot_of("a", 0..3, 100), snapshot_of("b", 3..6, 100)].concat());
+    assert_eq!(lake.warnings(), "[]");
+    assert_eq!(lake.upsert(snapshot_of("a", 0..3, 200)), json!([0, 3, 0]));
+    assert!(lake.warnings().contains("another snapshot"));
+}
+
+#[test]
+fn a_placeholder_in_a_field_that_was_never_inferred_pauses_the_table() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.send([plain("c", "a", 1, json!({"id": 1, "body": "long text"}))]);
+    lake.table("sync t --once --upsert --infer-schema", 0);
+    lake.send([plain("u", "a", 1, json!({"id": 1, "text": PLACEHOLDER}))]);
+    lake.accept("", "the unchanged value of text");
+}
+
+#[test]
+fn a_field_that_has_had_text_is_not_taken_for_a_decimal_in_a_later_run() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.upsert([plain("c", "a", 1, json!({"nick": "hello world"}))]);
+    assert_eq!(lake.upsert([plain("c", "a", 2, json!({"nick": "AA=="}))]), json!([1, 0, 0]));
+}
+
+#[test]
+fn a_pause_names_the_options_that_the_next_command_needs_again() {
+    let broker = options().start();
+    let lake = lake_with_topic(&broker, "");
+    lake.send([plain("c", "a", 1, json!({"price": "BNI="}))]);
+    for part in [
+        "--table NAME --upsert --infer-schema",
+        "so repeat --infer-schema",
+        "--accept typo does not answer this",
+    ] {
+        lake.assert_paused("--upsert --infer-schema --accept typo", part);
+    }
+}
+
 #[test]
 fn a_key_that_loses_its_schema_pauses_the_table() {
     let broker = options().set("ottla.registry.listener", "127.0.0.1:0").start();
