@@ -50,6 +50,9 @@ jobs:
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
           rustup default "$version"
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       # It keeps the downloaded and the compiled third-party crates, but not the workspace's own.
       - uses: Swatinem/rust-cache@v2
         with:

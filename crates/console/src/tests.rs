@@ -118,7 +118,7 @@ impl Browser {
         let mut request = Request::builder().method(method).uri(format!("/console{path}")).extension(peer);
         // Of two headers with one name the first counts.
         for (name, value) in headers.iter().chain(&[("host", "localhost:9095"), ("cookie", &self.cookie)]) {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let response = self.routes.call(request.body(Body::from(body.to_owned())).unwrap()).await.unwrap();
         let (head, body) = response.into_parts();

@@ -88,6 +88,14 @@ impl BucketError {
         if status == 410 { Self::Busy(why) } else { Self::Refused(why) }
     }
 
+    /// The error for an answer of `NoSuchKey` to a request that names no object.
+    pub(super) fn bucket_taken_for_object(service: Service) -> Self {
+        Self::Failed(format!(
+            "the server takes the bucket's name for that of an object; {}",
+            service.endpoint_hint()
+        ))
+    }
+
     /// Of a server's answer only code and message are told: the rest may repeat the request, with its token.
     pub(super) fn of(service: Service, error: &object_store::Error) -> Self {
         use object_store::Error::{NotFound, PermissionDenied, Unauthenticated};
@@ -126,11 +134,7 @@ impl BucketError {
         match code {
             "NoSuchBucket" | "ContainerNotFound" => Self::NoBucket,
             "NoSuchKey" | "BlobNotFound" if matches!(error, NotFound { .. }) => Self::NotFound,
-            // The request has named no object.
-            "NoSuchKey" => Self::Failed(format!(
-                "the server takes the bucket's name for that of an object; {}",
-                service.endpoint_hint()
-            )),
+            "NoSuchKey" => Self::bucket_taken_for_object(service),
             _ if is_404 => Self::Unrouted,
             "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated" => Self::Archived,
             "InvalidRange" => Self::InvalidRange(answer),

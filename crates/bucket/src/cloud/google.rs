@@ -47,6 +47,7 @@ pub(super) fn client(bucket: &str, variables: &Variables) -> Result<Client, Stri
         .with_bucket_name(bucket)
         .with_client_options(options.clone())
         .with_retry(no_retries())
+        .with_disable_bulk_delete(true)
         .with_signing_credentials(Arc::new(StaticCredentialProvider::new(no_signer)))
         .with_http_connector(variables.connector());
     if let Some(url) = &endpoint {

@@ -151,7 +151,10 @@ impl Bucket {
                 let page = self.retries.run(|limit| {
                     limit.wait(0, self.client.store.list_paginated(prefix.as_deref(), asked.clone()))
                 });
-                let page = page.await?;
+                let page = page.await.map_err(|error| match error {
+                    BucketError::NotFound => BucketError::bucket_taken_for_object(self.service),
+                    error => error,
+                })?;
                 // Consoles make an empty object that stands for the directory.
                 listing
                     .objects

@@ -577,7 +577,7 @@ async fn a_restore_selects_renames_and_cuts_records_and_positions() {
     assert_has(&failure(shelf.open(renaming(&[("t", "a"), ("t", "b")]), None).await), "renamed twice");
     assert_has(
         &failure(shelf.open(renaming(&[("t", "__consumer_offsets")]), None).await),
-        "reserved for internal topics",
+        "reserved for an internal topic",
     );
     assert_has(&failure(shelf.open(renaming(&[("v", "w")]), None).await), "topic v is to be renamed");
     assert_has(&failure(shelf.open(Restore::default(), Some("v")).await), "has no such topic");

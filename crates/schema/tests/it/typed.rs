@@ -114,7 +114,7 @@ fn json_schema_types() {
         {'type':['null','integer']} | 1.0 | Long 1
         {'type':'number'} | 0.10000000000000000001 | Double 0.10000000000000000001
         {'type':'integer','title':'date'} | 'x' | Long 'x'
-        {'type':['string','integer']} | 1 | Json 1
+        {'type':['string','integer']} | 1 | Mixed 1
         {'enum':['a',null]} | 'a' | Enum 'a'
         {'type':'string','format':'date-time'} | '2026-01-01T00:30:00+01:00' | Instant(Micros) '2025-12-31T23:30:00Z'
         {'type':'string','format':'date-time'} | 5 | Instant(Micros) 5

@@ -119,6 +119,8 @@ pub struct SourceSnapshot {
     /// The number of rows that it has neither added nor replaced.
     pub older_rows: u64,
     pub has_updates: bool,
+    /// Whether Debezium has marked one of its events as the first.
+    pub is_marked: bool,
     /// The source tables that its rows name.
     pub source_tables: SourceTables,
     /// Whether compaction may have removed some of its records.

@@ -1,8 +1,8 @@
 //! Notices that a snapshot of Debezium's lacks rows of the table. They were deleted while it was not streaming, so no
 //! event will delete them.
 //!
-//! A snapshot has each key once, so it is enough to count the rows that it replaces. A record that is sent twice can hide
-//! a missing one, but never causes a pause.
+//! A snapshot has each key once, so it is enough to count the rows that it replaces. If Debezium marks a snapshot's first
+//! event, a record that is sent twice can hide a missing one, but never causes a pause.
 
 use ottla_admin::changes::Effect;
 use ottla_protocol::text::counted;
@@ -24,7 +24,11 @@ pub(super) fn is_after(change: &Change<'_>, snapshot: &SourceSnapshot) -> bool {
 pub(super) fn count(change: &Change<'_>, is_update: bool, rows: u64, has_gap: bool, notes: &mut UpsertNotes) {
     // Debezium starts over after an interruption. Within a millisecond, other partitions may be read first.
     let is_first = change.event.is_some_and(|event| event.begins_snapshot);
-    notes.snapshot.take_if(|earlier| is_first && change.record.timestamp_ms > earlier.last_ms);
+    notes.snapshot.take_if(|earlier| match earlier.is_marked || is_first {
+        true => is_first && change.record.timestamp_ms > earlier.last_ms,
+        // Without marks, only a key that comes again shows a new start.
+        false => is_update && earlier.older_rows == 0,
+    });
     let snapshot = notes.snapshot.get_or_insert(SourceSnapshot {
         older_rows: rows - u64::from(!is_update),
         source_tables: SourceTables::Unnamed,
@@ -32,6 +36,7 @@ pub(super) fn count(change: &Change<'_>, is_update: bool, rows: u64, has_gap: bo
     });
     snapshot.older_rows = snapshot.older_rows.saturating_sub(is_update.into());
     snapshot.has_updates |= is_update;
+    snapshot.is_marked |= is_first;
     snapshot.is_compacted |= has_gap;
     snapshot.source_tables = snapshot.source_tables.with(change.source_table());
     snapshot.last_ms = snapshot.last_ms.max(change.record.timestamp_ms);

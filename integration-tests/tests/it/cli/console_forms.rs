@@ -53,7 +53,7 @@ fn records_beyond_the_consoles_memory_are_named_and_left_out() {
     assert_accepted(&broker, "topics/new", "name=t&partitions=1");
     for line in ["before".to_owned(), "x".repeat(17 << 20), "x".repeat(65 << 20), "after".to_owned()] {
         let output =
-            run_with(&broker.bootstrap(), &["produce", "t", "--compression", "zstd"], line.as_bytes());
+            run_with(&broker.bootstrap(), &["produce", "t", "--compression", "lz4"], line.as_bytes());
         assert!(output.status.success(), "{output:?}");
     }
     let get = |path: &str| request(&broker, &format!("GET /console/{path}"), "", "");

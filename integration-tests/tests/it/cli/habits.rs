@@ -19,7 +19,7 @@ fn fields(broker: &Broker, line: &str, keys: &str) -> Value {
 fn patterns_units_dates_and_formats_are_understood() {
     let broker = Broker::start_default();
     let ottla = |line| said(&broker, &words(line));
-    ottla("topic create log-a log-b catalog-c __log -c retention.ms=36500d");
+    ottla("topic create log-a log-b catalog-c __log __amazon_msk_canary -c retention.ms=36500d");
     ottla("config set topic log-a retention.bytes=1GiB");
     let set = fields(&broker, "config describe topic log-a retention.bytes retention.ms", "value");
     assert_eq!(set, json!([["1073741824"], ["3153600000000"]]));
@@ -44,9 +44,9 @@ fn patterns_units_dates_and_formats_are_understood() {
     assert_eq!(run(&broker, &words("topic delete log.* --yes")).status.code(), Some(3));
     assert_eq!(
         fields(&broker, "topic delete -r .* --yes", "topic"),
-        json!([["catalog-c"], ["log-a"], ["log-b"]])
+        json!([["__log"], ["catalog-c"], ["log-a"], ["log-b"]])
     );
-    ottla("topic describe __log");
+    ottla("topic describe __amazon_msk_canary");
 }
 
 #[test]

@@ -13,6 +13,8 @@ const INDEPENDENT_BLOCKS: u8 = 0x20;
 const BLOCK_CHECKSUMS: u8 = 0x10;
 const CHECKSUM_BYTES: usize = 4;
 const END_MARK: [u8; 4] = [0; 4];
+/// The header of an uncompressed block without bytes.
+const EMPTY_BLOCK: [u8; 4] = [0, 0, 0, 0x80];
 /// The format demands that a block ends with so many uncompressed bytes, and the reference decoder relies on it.
 const LAST_LITERALS: usize = 5;
 
@@ -36,7 +38,11 @@ impl<'a> Lz4Reader<'a> {
     /// Decompresses into `out`, which is not empty. Returns 0 at the end mark, at an empty block, and at the end of the input.
     pub fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let before = *self.frame.get_ref();
-        let block = self.frame.fill_buf()?;
+        let block = match self.frame.fill_buf() {
+            // The library refuses these two endings, but logs contain them and Java's consumer reads an empty block as the end.
+            Err(_) if before.len() < END_MARK.len() || before.starts_with(&EMPTY_BLOCK) => &[],
+            block => block?,
+        };
         let count = out.len().min(block.len());
         out[..count].copy_from_slice(&block[..count]);
         let last = block.last_chunk::<LAST_LITERALS>().copied();
