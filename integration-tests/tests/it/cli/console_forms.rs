@@ -51,9 +51,12 @@ fn assert_accepted(broker: &Broker, path: &str, fields: &str) {
 fn records_beyond_the_consoles_memory_are_named_and_left_out() {
     let broker = Broker::start_with(&[("message.max.bytes", "100000000")]);
     assert_accepted(&broker, "topics/new", "name=t&partitions=1");
-    for line in ["before".to_owned(), "x".repeat(17 << 20), "x".repeat(65 << 20), "after".to_owned()] {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let path = file.path().to_str().expect("text");
+    for value in ["before".to_owned(), "x".repeat(17 << 20), "x".repeat(65 << 20), "after".to_owned()] {
+        std::fs::write(path, value).expect("room");
         let output =
-            run_with(&broker.bootstrap(), &["produce", "t", "--compression", "lz4"], line.as_bytes());
+            run_with(&broker.bootstrap(), &["produce", "t", "--compression", "lz4", "--whole", path], b"");
         assert!(output.status.success(), "{output:?}");
     }
     let get = |path: &str| request(&broker, &format!("GET /console/{path}"), "", "");

@@ -71,7 +71,8 @@ fn a_stream_without_its_end_is_refused() {
 #[test]
 fn what_not_every_client_reads_is_compressed_again() {
     let lz4 = packed(Compression::Lz4, &records());
-    let (lz4_header, lz4_blocks) = (&lz4[..7], &lz4[..lz4.len() - 4]);
+    // The header of a frame with one block includes the size of its content.
+    let (lz4_header, lz4_blocks) = (&lz4[..15], &lz4[..lz4.len() - 4]);
     // Literals, a match with the digits before it, and only two literals behind that.
     let all = records();
     let (head, tail) = all.split_at(all.len() - 6);
