@@ -3,9 +3,9 @@
 use ottla_schema::typed;
 
 use super::branches::{self, Preferred};
-use super::common::{common_type, innermost, needed_type};
 use super::mapping::{Mapping, Relation, Slot, Source, TOP_LEVEL, Version};
 use super::shape::{Shape, needs_column};
+use super::supertypes::{common_type, innermost, needed_type};
 use super::{Answers, ColumnError, Field, Primitive, Type, names, sql_name};
 
 /// No column is added after the table has assigned this many field ids, including nested and dropped ones.

@@ -4,7 +4,6 @@
 //! columns, but never adds again one that a user has dropped. This module does no I/O.
 
 mod branches;
-mod common;
 mod evolution;
 mod fixed;
 mod identity;
@@ -15,6 +14,7 @@ mod replacement;
 mod schema;
 mod shape;
 mod splits;
+mod supertypes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

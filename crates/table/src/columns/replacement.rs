@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::common::is_nested_alike;
 use super::evolution::Evolution;
+use super::supertypes::is_nested_alike;
 use super::{ColumnError, Columns, Field, Primitive, Schema, State, Type};
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

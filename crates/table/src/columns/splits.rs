@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::common::{common_type, innermost};
 use super::evolution::Evolution;
 use super::mapping::{Binding, Relation, Slot, TOP_LEVEL};
 use super::replacement::for_each_struct;
+use super::supertypes::{common_type, innermost};
 use super::{Columns, Field, State, Type, sql_name};
 
 /// A column's full name, and its type.
