@@ -206,8 +206,11 @@ def the_next_user_has_other_acls(visitor: Visitor) -> None:
 
 
 def no_token_has_reached_the_browser(visitor: Visitor) -> None:
+    """Except for the ID token of the session that has ended, which the link to the provider's logout needs."""
     seen = "\n".join(visitor.seen)
     assert "auth/callback?" in seen and "<template" in seen, "URLs or responses were not recorded"
+    [hint] = {grant["id_token"] for grant in grants() if f"id_token_hint={grant['id_token']}" in seen}
+    seen = seen.replace(f"id_token_hint={hint}", "")
     for grant in grants():
         for kind in ["access_token", "id_token", "refresh_token"]:
             # The signature of a JWT, or all of an opaque token.
