@@ -83,7 +83,11 @@ def system_library(name: str, licence: str, source: str, archive: Path) -> Compo
         subprocess.run(query, capture_output=True, text=True).stdout.split(": ")[0] if shutil.which(query[0]) else ""
     )
     if not package:
-        return Component(name, licence, source, read(share.glob(f"licenses/{name}/*"), share))
+        # Other distributions have the texts under the compiler's prefix, where conda-forge calls libgcc's directory "gcc".
+        prefixes = (parent for parent in archive.resolve().parents if (parent / "share/licenses").is_dir())
+        share = next(prefixes, Path("/usr")) / "share"
+        files = (file for it in {name, name.removeprefix("lib")} for file in share.glob(f"licenses/{it}/*"))
+        return Component(name, licence, source, read(files, share))
     texts = read([share / "doc" / package.split(":")[0] / "copyright"], share)
     referred = re.findall(r"common-licenses/[\w.-]*\w", "".join(texts.values()))
     texts |= read((share / file for file in referred), share)
