@@ -1,7 +1,7 @@
 //! `ottla consume`: its options, and the choice of how to read records.
 
 mod decoding;
-mod ends;
+pub(crate) mod ends;
 mod fields;
 mod format;
 mod idle;

@@ -39,44 +39,9 @@ impl Ends {
         offsets.extend(lookups::ends(&client.admin(), &places, args.isolation()).await?);
         let mut ends = Ends { offsets, unconfirmed, held_back: Vec::new() };
         if !args.follow {
-            ends.await_transactions(args, client).await?;
+            ends.held_back = await_transactions(client, &mut ends.offsets, args.from, args.to).await?;
         }
         Ok(ends)
-    }
-
-    /// Moves the ends past the transactions that hold back requested records, if they end soon.
-    async fn await_transactions(&mut self, args: &ConsumeArgs, client: &Client) -> Result<()> {
-        let from = match args.from {
-            Some(OffsetSpec::End) => return Ok(()),
-            Some(OffsetSpec::Offset(offset)) => offset,
-            _ => 0,
-        };
-        let to = match args.to {
-            Some(OffsetSpec::Beginning | OffsetSpec::BeforeEnd(_)) => return Ok(()),
-            Some(OffsetSpec::Offset(offset)) => offset,
-            _ => i64::MAX,
-        };
-        let fetcher = &SingleFetcher::new(client, Isolation::Uncommitted);
-        let open = self.offsets.iter().filter(|(_, end)| end.is_held_back && end.offset < to);
-        let searches = open.map(|(place, end)| async move {
-            let is_held = holds_back(fetcher, place, *end, from..to, args.times()).await?;
-            Ok::<_, Error>(is_held.then(|| place.clone()))
-        });
-        let found: Vec<_> = stream::iter(searches).buffered(SEARCHES_AT_ONCE_MAX).try_collect().await?;
-        self.held_back.extend(found.into_iter().flatten());
-        let start = Instant::now();
-        while !self.held_back.is_empty() && start.elapsed() < TRANSACTION_TIMEOUT {
-            tokio::time::sleep(4 * LOOK_EVERY).await;
-            let wanted = Vec::from_iter(self.held_back.iter().map(|place| (place.clone(), Position::End)));
-            for (place, found) in client.admin().find_offsets(&wanted, Isolation::Committed).await? {
-                let Some(end) = self.offsets.get_mut(&place) else { continue };
-                end.offset = found.offset.min(end.log_end);
-                if end.offset >= end.log_end.min(to) {
-                    self.held_back.retain(|other| *other != place);
-                }
-            }
-        }
-        Ok(())
     }
 
     /// What a reader lacks that reads up to `to`.
@@ -102,6 +67,48 @@ impl Ends {
         }
         texts
     }
+}
+
+/// Moves the ends past the transactions that hold back requested records, if they end soon. Returns the partitions in
+/// which such a transaction is still open.
+pub(crate) async fn await_transactions(
+    client: &Client,
+    ends: &mut BTreeMap<TopicPartition, End>,
+    from: Option<OffsetSpec>,
+    to: Option<OffsetSpec>,
+) -> Result<Vec<TopicPartition>> {
+    let times = TimeRange::of(from, to);
+    let from = match from {
+        Some(OffsetSpec::End) => return Ok(Vec::new()),
+        Some(OffsetSpec::Offset(offset)) => offset,
+        _ => 0,
+    };
+    let to = match to {
+        Some(OffsetSpec::Beginning | OffsetSpec::BeforeEnd(_)) => return Ok(Vec::new()),
+        Some(OffsetSpec::Offset(offset)) => offset,
+        _ => i64::MAX,
+    };
+    let fetcher = &SingleFetcher::new(client, Isolation::Uncommitted);
+    let open = ends.iter().filter(|(_, end)| end.is_held_back && end.offset < to);
+    let searches = open.map(|(place, end)| async move {
+        let is_held = holds_back(fetcher, place, *end, from..to, times).await?;
+        Ok::<_, Error>(is_held.then(|| place.clone()))
+    });
+    let found: Vec<_> = stream::iter(searches).buffered(SEARCHES_AT_ONCE_MAX).try_collect().await?;
+    let mut held_back = Vec::from_iter(found.into_iter().flatten());
+    let start = Instant::now();
+    while !held_back.is_empty() && start.elapsed() < TRANSACTION_TIMEOUT {
+        tokio::time::sleep(4 * LOOK_EVERY).await;
+        let wanted = Vec::from_iter(held_back.iter().map(|place| (place.clone(), Position::End)));
+        for (place, found) in client.admin().find_offsets(&wanted, Isolation::Committed).await? {
+            let Some(end) = ends.get_mut(&place) else { continue };
+            end.offset = found.offset.min(end.log_end);
+            if end.offset >= end.log_end.min(to) {
+                held_back.retain(|other| *other != place);
+            }
+        }
+    }
+    Ok(held_back)
 }
 
 /// The ends of the partitions whose leader is isolated, as its fetch responses have them. Such a leader serves reads, but refuses to look

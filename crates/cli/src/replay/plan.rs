@@ -11,7 +11,7 @@ use ottla_admin::omissions;
 use ottla_admin::replay_progress::RANGES_MAX;
 use ottla_admin::time_range::TimeRange;
 use ottla_admin::times::{likely_time, now_ms};
-use ottla_client_sdk::{Admin, Isolation, Position, Topic, TopicPartition};
+use ottla_client_sdk::{Admin, Client, Isolation, Position, Topic, TopicPartition};
 use ottla_protocol::text::counted;
 use serde::Serialize;
 use serde_json::json;
@@ -22,6 +22,7 @@ use super::duplicates::Duplicates;
 use super::reader::Reader;
 use super::route::{Outgoing, Route, Router};
 use crate::arguments::Partitions;
+use crate::consume::ends::await_transactions;
 use crate::output::{OutputWriter, remark};
 use crate::produce::TopicSettings;
 use crate::progress::Progress;
@@ -73,7 +74,7 @@ impl Plan {
     ) -> Result<Plan> {
         // In this order, a concurrent replay cannot make the progress appear to be beyond the end.
         let mut checkpoints = checkpoint::load(&session.admin(), group).await?;
-        let mut partitions = select(args, source, &session.admin()).await?;
+        let mut partitions = select(args, source, &session.client).await?;
         let mut plan = Plan { group: group.to_owned(), ..Plan::default() };
         if !args.again {
             plan.duplicates =
@@ -255,7 +256,8 @@ async fn report_deleted_since(from_ms: i64, trimmed: Vec<&Selection>, admin: &Ad
     Ok(())
 }
 
-async fn select(args: &ReplayArgs, source: &Topic, admin: &Admin) -> Result<Vec<Selection>> {
+async fn select(args: &ReplayArgs, source: &Topic, client: &Client) -> Result<Vec<Selection>> {
+    let admin = &client.admin();
     let indexes = BTreeSet::from_iter(Partitions::of(args.partitions.as_ref(), source)?);
     let places: Vec<_> = indexes.into_iter().map(|index| TopicPartition::new(&source.name, index)).collect();
     let find = async |spec: OffsetSpec| {
@@ -265,7 +267,8 @@ async fn select(args: &ReplayArgs, source: &Topic, admin: &Admin) -> Result<Vec<
     let from = args.from.unwrap_or(OffsetSpec::Beginning);
     // Records from before the end time may have arrived at any later offset.
     let to = args.to.filter(|to| !matches!(to, OffsetSpec::Time(_))).unwrap_or(OffsetSpec::End);
-    let ends = ends(admin, &places, Isolation::Committed).await?;
+    let mut ends = ends(admin, &places, Isolation::Committed).await?;
+    let held_back = await_transactions(client, &mut ends, args.from, args.to).await?;
     let (beginnings, froms, tos) = (find(OffsetSpec::Beginning).await?, find(from).await?, find(to).await?);
     if let Some(deleted) = from.deleted(beginnings.values().map(|found| found.offset)) {
         omissions::report(format!("--from: {deleted}"));
@@ -283,7 +286,7 @@ async fn select(args: &ReplayArgs, source: &Topic, admin: &Admin) -> Result<Vec<
         let log = beginning..end.offset.max(beginning);
         let start = from.offset(froms.get(place)?.offset, beginning).clamp(log.start, log.end);
         let stop = to.offset(tos.get(place)?.offset, beginning).clamp(start, log.end);
-        if end.is_held_back && stop == log.end {
+        if held_back.contains(place) {
             omissions::report(format!(
                 "the replay ends before an open transaction in {place} at offset {stop}: repeat it when that has ended"
             ));

@@ -296,7 +296,11 @@ fn reading_ends_at_a_marker_and_before_an_open_transaction() {
     assert_eq!(settled(&broker), ["first"]);
     assert_eq!(said(&broker, &["consume", "t", "--from", "-1"]), "", "only the marker");
     let child = open_transaction(&broker, "id", &[]);
+    said(&broker, &["topic", "create", "copy"]);
+    let replay = ["replay", "t", "--into", "copy", "--yes"];
+    assert!(run(&broker, &replay).status.success(), "the records of an open transaction are not missing");
     said_with(&broker, &["produce", "t", "-p", "0"], b"later\n");
+    assert_fails(&run(&broker, &replay), 1, "before an open transaction in t-0 at offset 2");
 
     let read = run(&broker, &["consume", "t"]);
     assert_fails(&read, 1, "before an open transaction in t-0 at offset 2");
