@@ -107,7 +107,7 @@ class Spark:
         }
         packages = "java.lang", "java.lang.invoke", "java.nio", "java.util", "sun.nio.ch", "sun.util.calendar"
         options = [f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in packages]
-        options += ["-Dio.netty.tryReflectionSetAccessible=true"]
+        options += ["-Dio.netty.tryReflectionSetAccessible=true", "--sun-misc-unsafe-memory-access=allow"]
         options += [f"-Dspark.{key}={value}" for key, value in settings.items()]
         self.trial.start_java("spark", *options, "Sql", system="iceberg/spark", stdin=subprocess.PIPE)
 
