@@ -83,7 +83,7 @@ def system_library(name: str, licence: str, source: str, archive: Path) -> Compo
         subprocess.run(query, capture_output=True, text=True).stdout.split(": ")[0] if shutil.which(query[0]) else ""
     )
     if not package:
-        # Other distributions have the texts under the compiler's prefix, where conda-forge calls libgcc's directory "gcc".
+        # Elsewhere the texts are under the compiler's prefix, where conda-forge calls libgcc's directory "gcc".
         prefixes = (parent for parent in archive.resolve().parents if (parent / "share/licenses").is_dir())
         share = next(prefixes, Path("/usr")) / "share"
         files = (file for it in {name, name.removeprefix("lib")} for file in share.glob(f"licenses/{it}/*"))
