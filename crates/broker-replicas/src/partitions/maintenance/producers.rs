@@ -16,6 +16,7 @@ use crate::partitions::Partitions;
 
 /// The states are counted so often that clients who add this many per second stay below half of the limit in between.
 const NEW_PER_SECOND: u64 = 100_000;
+const DISCARDED: &str = "too many idempotent producers: the state of some was discarded, so that records which they send again may be duplicated";
 
 pub(super) fn start(partitions: &Arc<Partitions>, stop: &CancellationToken) -> JoinHandle<()> {
     let (count_max, count) = (partitions.config.producers_max(), Arc::new(AtomicU64::new(0)));
@@ -42,7 +43,11 @@ impl Recovered {
     /// Once there are more than a running broker keeps, each further partition keeps only its share of the most recent ones.
     pub(crate) fn add(&self, partition: &Partition) {
         let own = partition.with_open_log(|log| log.producers().len()).unwrap_or(0);
-        if self.count.fetch_add(own, Ordering::Relaxed) + own > 2 * self.count_max {
+        let before = self.count.fetch_add(own, Ordering::Relaxed);
+        if before + own > 2 * self.count_max {
+            if before <= 2 * self.count_max {
+                tracing::warn!("{DISCARDED}");
+            }
             partition.retention().bound_producers(2 * self.count_max / self.partitions_count, i64::MAX);
         }
     }
@@ -58,10 +63,7 @@ pub fn bound(partitions: &Partitions, count_max: usize) -> usize {
         && let Some(forgotten) =
             forget_beyond(partitions, producer_counts(partitions), 2 * count_max, i64::MAX)
     {
-        tracing::warn!(
-            forgotten,
-            "too many idempotent producers: the state of some was discarded, so that records which they send again may be duplicated"
-        );
+        tracing::warn!(forgotten, "{DISCARDED}");
     }
     sum
 }
