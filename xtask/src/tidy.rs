@@ -13,7 +13,7 @@ mod text;
 mod unit_tests;
 
 /// The only crate with unsafe code, which the workspace's lints forbid.
-const UNSAFE_CRATE: &str = "crates/resolver/";
+const UNSAFE_CRATE: &str = "crates/sys/";
 
 /// One tracked file.
 struct Source {

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    ottla_resolver::avoid_nss_modules();
-    ottla_resolver::release_freed_memory();
+    ottla_sys::avoid_nss_modules();
+    ottla_sys::release_freed_memory();
     ottla_process::release::set_commit(option_env!("OTTLA_COMMIT"));
     ottla_broker::main()
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use ottla_resolver::private_files::{self, Sharing};
+use ottla_sys::private_files::{self, Sharing};
 
 use crate::place::{Entry, Flaw, oversized};
 

@@ -68,7 +68,7 @@ use crate::settings::{Environment, Settings};
 const STACK_BYTES: usize = 8 << 20;
 
 fn main() -> ExitCode {
-    ottla_resolver::avoid_nss_modules();
+    ottla_sys::avoid_nss_modules();
     outcome::print_omissions();
     outcome::exit_code(match habits::parse().and_then(run) {
         Ok(code) => code,
@@ -112,7 +112,7 @@ fn run_with(options: Options, environment: &Environment, settings: &Settings) ->
         }
         // It runs as a service, and its merges need much memory for a short time.
         Command::Table(ref args) if matches!(args.command, table::TableCommand::Sync(_)) => {
-            ottla_resolver::release_freed_memory();
+            ottla_sys::release_freed_memory();
         }
         _ => {}
     }

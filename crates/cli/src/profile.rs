@@ -10,7 +10,7 @@ use clap::{Subcommand, ValueEnum};
 use ottla_client_sdk::Client;
 use ottla_protocol::settings::typed;
 use ottla_protocol::text::{escaped, is_unprintable};
-use ottla_resolver::private_files::{self, Sharing};
+use ottla_sys::private_files::{self, Sharing};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ottla_admin::record_json::JsonRecord;
 use ottla_copy::{Archive, Note, SavedRecord};
-use ottla_resolver::private_files::{self, Sharing};
+use ottla_sys::private_files::{self, Sharing};
 
 /// With the id and the endings, a name stays below the 255 bytes that file systems allow.
 const TOPIC_BYTES_MAX: usize = 200;

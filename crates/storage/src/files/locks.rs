@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use ottla_resolver::private_files::{self, Sharing};
+use ottla_sys::private_files::{self, Sharing};
 use rustix::fs::{FlockOperation, flock, fstatfs, syncfs};
 
 /// The first Linux whose `syncfs` reports failed writes.

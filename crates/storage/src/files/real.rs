@@ -11,8 +11,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::UNIX_EPOCH;
 
-use ottla_resolver::private_files::{self, Sharing};
-use ottla_resolver::{RangeSync, cached_bytes, sync_file_range};
+use ottla_sys::private_files::{self, Sharing};
+use ottla_sys::{RangeSync, cached_bytes, sync_file_range};
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags};
 

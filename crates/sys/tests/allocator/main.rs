@@ -14,7 +14,7 @@ fn anonymous_kib() -> usize {
 
 #[test]
 fn free_memory_is_released_within_an_arena_and_at_its_end() {
-    ottla_resolver::release_freed_memory();
+    ottla_sys::release_freed_memory();
     let before = anonymous_kib();
     // The test has a thread of its own, so these are not in the main arena.
     // glibc would give larger blocks their own mappings, which it releases even without trimming.
