@@ -20,7 +20,7 @@ use crate::lag::{self, Lag, ListedGroup};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
 use crate::omissions;
 use crate::times::now_ms;
-use crate::why::stuck::{StatusFields, Survey};
+use crate::why::stuck::{GroupStatuses, StatusFields};
 
 /// What to say where [`clients`] has no answer.
 pub const NO_CLIENTS: &str = "this cluster does not report client activity: that requires a recent release of Ottla with the history enabled";
@@ -231,7 +231,7 @@ pub fn groups<'a>(
         let at_ms = now_ms();
         let groups = Vec::from_iter(&groups);
         let listed = lag::of_groups(&mut lookups, &groups).await?;
-        let Survey { statuses, .. } = Survey::of(admin, &groups, Some(&listed)).await;
+        let GroupStatuses { statuses, .. } = GroupStatuses::of(admin, &groups, Some(&listed)).await;
         let window = history.as_ref().map_or(window, |history| known_part(window, history));
         let coverage = match &history {
             Some(history) => Coverage::of(history, window),

@@ -22,7 +22,7 @@ const NAMED_MAX: usize = 10;
 /// # Errors
 /// When a broker cannot be drained, and errors that the cluster returns.
 pub async fn propose(admin: &Admin, drained: &[i32]) -> Result<Proposal, PlanError> {
-    Survey::take(admin, drained).await?.propose()
+    PlannerInput::take(admin, drained).await?.propose()
 }
 
 /// Reports the partitions that are still on `drained` brokers, since they could not move or were created meanwhile. Those that have
@@ -77,7 +77,7 @@ async fn report_hidden(
 }
 
 /// The cluster as the planner sees it, and what is needed to explain its plan.
-struct Survey {
+struct PlannerInput {
     brokers: Vec<Broker>,
     partitions: Vec<Partition>,
     /// For each partition its name, its leader, and whether its preferred leader could lead.
@@ -89,8 +89,8 @@ struct Survey {
     notes: Vec<String>,
 }
 
-impl Survey {
-    async fn take(admin: &Admin, drained: &[i32]) -> Result<Survey, PlanError> {
+impl PlannerInput {
+    async fn take(admin: &Admin, drained: &[i32]) -> Result<PlannerInput, PlanError> {
         let cluster = admin.describe_cluster().await?;
         let (fenced, online) = (brokers::offline(admin, &cluster).await?, cluster.brokers);
         let (topics, directories) = (admin.list_topics().await?, Directories::ask(admin).await?);
@@ -173,7 +173,7 @@ impl Survey {
             }
         }
         let cordoned = brokers.keys().copied().find(|id| is_cordoned(*id) && !drained.contains(id));
-        Ok(Survey {
+        Ok(PlannerInput {
             brokers: brokers.into_values().collect(),
             partitions,
             places,

@@ -11,7 +11,7 @@ use ottla_client_sdk::{Admin, BudgetUsage, LogDirectory, Partition, Resource, St
 use tokio::time::timeout;
 
 pub use self::availability::{BlockedPartition, BlockedWrites, BrokenLink};
-pub use self::survey::Survey;
+pub use self::survey::HealthSurvey;
 use crate::brokers;
 use crate::copies::Standby;
 use crate::lookups::{PATIENCE, briefly, checked};
@@ -158,7 +158,7 @@ fn nearly_full(mut budgets: Vec<BudgetUsage>) -> Vec<BudgetUsage> {
     budgets
 }
 
-/// One text for each budget among [`Survey::nearly_full_budgets`], however many brokers have it.
+/// One text for each budget among [`HealthSurvey::nearly_full_budgets`], however many brokers have it.
 pub fn budget_warnings(budgets: &[BudgetUsage]) -> Vec<String> {
     let mut warnings = Vec::new();
     for (index, BudgetUsage { broker, name, setting, fullness, .. }) in budgets.iter().enumerate() {
@@ -185,7 +185,7 @@ pub fn budget_warnings(budgets: &[BudgetUsage]) -> Vec<String> {
 #[derive(Default)]
 pub struct Health<'a> {
     pub controller: Option<i32>,
-    pub survey: Survey,
+    pub survey: HealthSurvey,
     pub troubled: Vec<Troubled<'a>>,
     pub standby: Option<Standby>,
 }
@@ -194,7 +194,7 @@ impl<'a> Health<'a> {
     /// A controller that has not answered after `patience` counts as absent.
     pub fn of<'call>(
         admin: &'call Admin,
-        mut survey: Survey,
+        mut survey: HealthSurvey,
         topics: &'a [Topic],
         patience: Duration,
     ) -> BoxFuture<'call, Health<'a>>

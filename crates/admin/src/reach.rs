@@ -9,7 +9,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::error::without_advice;
-use crate::health::Survey;
+use crate::health::HealthSurvey;
 
 /// Most brokers whose advertised addresses are tried at once.
 pub const PROBES_MAX: usize = 64;
@@ -29,7 +29,7 @@ pub struct UnreachableBroker {
 
 /// The cluster, as far as it can be reached from here.
 pub struct Reach {
-    pub survey: Survey,
+    pub survey: HealthSurvey,
     pub unreachable: Vec<UnreachableBroker>,
     /// Stays with one address if any broker is unreachable or has stale metadata.
     pub admin: Admin,
@@ -64,7 +64,7 @@ impl Reach {
                 Some(UnreachableBroker { broker: broker.id, address, reason })
             });
             let tried = stream::iter(tried).buffered(PROBES_MAX).collect::<Vec<_>>();
-            let (tried, survey) = tokio::join!(tried, Survey::of(&direct, cluster.clone(), None));
+            let (tried, survey) = tokio::join!(tried, HealthSurvey::of(&direct, cluster.clone(), None));
             let mut unreachable: Vec<_> = tried.into_iter().flatten().collect();
             let admin =
                 survey.best_informed.clone().unwrap_or(if unreachable.is_empty() { admin } else { direct });

@@ -20,7 +20,7 @@ use ottla_client_sdk::internals::gap;
 use ottla_client_sdk::{Admin, ConfigEntry, Error, Resource};
 pub use ottla_client_sdk::{Cause, Finding};
 
-use crate::health::Survey;
+use crate::health::HealthSurvey;
 use crate::lookups::{PATIENCE, briefly};
 use crate::omissions;
 use crate::purge::may_describe_settings;
@@ -63,7 +63,7 @@ fn is_disconnected(findings: &[Finding], member_id: &str) -> bool {
 }
 
 /// `None` unless the survey has found that the quorum is lost.
-fn lost_quorum(survey: &Survey) -> Option<Finding> {
+fn lost_quorum(survey: &HealthSurvey) -> Option<Finding> {
     let text = "No controller is available: a majority of the metadata quorum is down or unreachable. Leaders that have failed are not \
                 replaced, and new idempotent producers cannot start.";
     let remedy = "Start the nodes that are down. If they are running, check the network between the nodes. `ottla cluster quorum` \

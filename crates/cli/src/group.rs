@@ -14,7 +14,7 @@ use ottla_admin::lag::{self, Lag, TIMED_PARTITIONS_MAX};
 use ottla_admin::lookups::Lookups;
 use ottla_admin::omissions;
 use ottla_admin::units::duration_text;
-use ottla_admin::why::stuck::{Status, StatusFields, Survey};
+use ottla_admin::why::stuck::{GroupStatuses, Status, StatusFields};
 use ottla_client_sdk::{DescribedGroup, GroupMember, GroupType, TopicPartition};
 use serde::Serialize;
 use serde_json::Value;
@@ -162,8 +162,11 @@ async fn list(group_type: Option<&str>, with_lag: bool, session: &mut Session) -
         .collect();
     let mut lookups = Lookups::partial(&admin, SILENCE_MAX);
     let listed = if with_lag { lag::of_groups(&mut lookups, &wanted).await? } else { BTreeMap::new() };
-    let survey =
-        if listed.is_empty() { Survey::default() } else { Survey::of(&admin, &wanted, Some(&listed)).await };
+    let survey = if listed.is_empty() {
+        GroupStatuses::default()
+    } else {
+        GroupStatuses::of(&admin, &wanted, Some(&listed)).await
+    };
     let rows: Vec<GroupRow> = wanted
         .iter()
         .map(|group| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use maud::{Html, html};
-use ottla_admin::health::{Health, Survey};
+use ottla_admin::health::{Health, HealthSurvey};
 use ottla_admin::lookups::{PATIENCE, briefly};
 use ottla_admin::{brokers, omissions};
 use ottla_client_sdk::internals::{avoid_cluster_denials, pinned};
@@ -88,7 +88,7 @@ impl RecentState {
 }
 
 /// The complaints about [`ClusterState::unreachable`] brokers that the survey does not have.
-pub(crate) fn unreachable_texts(unreachable: &[Broker], survey: &Survey) -> Vec<String> {
+pub(crate) fn unreachable_texts(unreachable: &[Broker], survey: &HealthSurvey) -> Vec<String> {
     let unexplained = unreachable.iter().filter(|it| !survey.is_unresponsive(it.id));
     unexplained
         .map(|it| format!("broker {} cannot be reached at its advertised address {}", it.id, it.address()))
@@ -103,7 +103,7 @@ async fn check(client: &Client) -> ClusterState {
     };
     // The last call notices permissions that were granted after the client connected.
     let (survey, mut unreachable, _) = tokio::join!(
-        Survey::of(&admin, cluster.clone(), None),
+        HealthSurvey::of(&admin, cluster.clone(), None),
         unreachable(&admin, &cluster),
         timeout(PATIENCE, avoid_cluster_denials(client)),
     );

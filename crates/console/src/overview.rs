@@ -12,7 +12,7 @@ use axum::routing::get;
 
 use maud::{Html, html};
 use ottla_admin::brokers::loads;
-use ottla_admin::health::{Health, Survey};
+use ottla_admin::health::{Health, HealthSurvey};
 use ottla_admin::history::{History, Kind, Query, Subject};
 use ottla_admin::lookups::{Leaders, Lookups, PATIENCE};
 use ottla_admin::omissions::{self, Omissions};
@@ -85,7 +85,7 @@ async fn show(visit: Visit) -> Result<Page, Failure> {
 async fn survey(visit: &Visit) -> Result<(Html, Duration), Error> {
     let admin = visit.admin();
     let mut topics = admin.list_topics().await?;
-    let survey = Survey::of(&admin, admin.describe_cluster().await?, None).await;
+    let survey = HealthSurvey::of(&admin, admin.describe_cluster().await?, None).await;
     let (cluster, best_informed) = (survey.cluster.clone(), survey.best_informed.clone());
     if let Some(admin) = &best_informed {
         topics = admin.list_topics().await?;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use tokio::sync::mpsc;
 
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Tenure, Topic};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, MirrorRound, Partition, Position, Run, Tenure, Topic};
 use crate::report::Note;
 
 /// What is read, and never changed.
@@ -98,7 +98,7 @@ pub(crate) trait Sink {
     }
 
     /// Remembers a round whose positions it has.
-    async fn keep_round(&self, _: &Round) -> Result<Vec<Note>, Error> {
+    async fn keep_round(&self, _: &MirrorRound) -> Result<Vec<Note>, Error> {
         Ok(Vec::new())
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct Catalog {
     pub topics: Vec<Topic>,
     pub acls: Vec<Acl>,
     pub quotas: Vec<Quota>,
-    pub standing: Standing,
+    pub standing: SourceFacts,
     /// What could not be read.
     pub notes: Vec<Note>,
     /// As in the summary.
@@ -40,7 +40,7 @@ pub(crate) struct Catalog {
 /// What a target is compared with, and what a standby remembers of its source.
 /// What was not read is `None`, and not taken for empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct SourceFacts {
     /// The fingerprints of all its ACLs.
     pub acls: Option<BTreeSet<u64>>,
     /// Whether it has an authorizer, but its ACLs could not be read.
@@ -61,7 +61,7 @@ pub(crate) struct Standing {
     pub group_settings: BTreeMap<String, Vec<(String, String)>>,
 }
 
-impl Standing {
+impl SourceFacts {
     /// The name under which the source's ACLs know a topic of the catalog.
     pub(crate) fn old_name<'a>(&'a self, topic: &'a str) -> &'a str {
         self.old_names.get(topic).map_or(topic, String::as_str)
@@ -176,7 +176,7 @@ pub(crate) fn now_ms() -> i64 {
 
 /// A round of a mirror that is complete: the sink has all records and positions that the source had at its time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Round {
+pub(crate) struct MirrorRound {
     pub time_ms: i64,
     /// A transaction with a marker below these ends is whole in the sink.
     pub ends: ByPartition<i64>,
@@ -187,7 +187,7 @@ pub(crate) struct Round {
 /// For each topic that is itself a copy on the source: the time of its last complete round there, if any.
 pub(crate) type SourceRounds = BTreeMap<String, Option<i64>>;
 
-impl Round {
+impl MirrorRound {
     /// The time until which a topic has all records of the primary. `None` if the source's copy is incomplete.
     pub(crate) fn complete_ms(&self, topic: &str) -> Option<i64> {
         self.source_rounds.get(topic).map_or(Some(self.time_ms), |it| it.map(|ms| ms.min(self.time_ms)))

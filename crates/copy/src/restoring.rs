@@ -76,7 +76,7 @@ pub(crate) enum SourceKind {
 }
 
 /// What the batches tell. Topics have their stored names here.
-pub(crate) struct Survey<'a> {
+pub(crate) struct RestoreSurvey<'a> {
     restore: &'a Restore,
     kind: SourceKind,
     cuts: ByPartition<Cut>,
@@ -90,7 +90,7 @@ pub(crate) struct Survey<'a> {
     pub has_transactions: bool,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> RestoreSurvey<'a> {
     /// `cuts` are those of all that is stored.
     pub(crate) fn new(cuts: ByPartition<Cut>, restore: &'a Restore, kind: SourceKind) -> Self {
         let planner = restore.until_ms.map(|until_ms| Planner::until(&cuts, until_ms));

@@ -23,7 +23,7 @@ pub struct IdleGroup {
 
 /// What [`GroupShard::survey`] has found.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct IdleSurvey {
     pub idle_groups: Vec<IdleGroup>,
     /// The partitions whose bounds decide whether offsets expire. They are collected only if this is `Some`.
     pub partitions: Option<BTreeMap<Str, BTreeSet<i32>>>,
@@ -32,7 +32,7 @@ pub struct Survey {
 impl GroupShard {
     /// Adds some of the groups after the id `behind` to a survey. Ages are measured up to `wall_ms`. Returns the id at which to
     /// continue, or `None` after the last group.
-    pub fn survey(&self, behind: Option<&str>, wall_ms: i64, survey: &mut Survey) -> Option<Str> {
+    pub fn survey(&self, behind: Option<&str>, wall_ms: i64, survey: &mut IdleSurvey) -> Option<Str> {
         let (retention_ms, mut bytes) = (self.config.offsets_retention_ms, 0);
         for (id, group) in self.groups_behind(behind) {
             let since_ms = if group.kind.is_dead() {

@@ -56,7 +56,7 @@ pub use conversion::MigrationPolicy;
 pub use disturbance::Disturbance;
 pub use expiries::Expiry;
 pub use explain::{GroupEvent, GroupExplanation, PartitionExplanation};
-pub use idle::{IdleGroup, LogBounds, Survey};
+pub use idle::{IdleGroup, IdleSurvey, LogBounds};
 pub use modern::{Bounded, Refusal, TypeConfig};
 pub use pulse::Silence;
 pub use queries::{GroupSummary, Liveness};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ottla_cluster::replica::{
-    Action, CompactionReport, DurableReport, EpochEnd, FetchAnswer, FetchRefusal, FollowerFetch, Leadership,
-    Objection, Proposal, ProposalAnswer, ProposalError, Replica, Serving, Standing,
+    Action, BrokerStanding, CompactionReport, DurableReport, EpochEnd, FetchAnswer, FetchRefusal,
+    FollowerFetch, Leadership, Objection, Proposal, ProposalAnswer, ProposalError, Replica, Serving,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::LogSlice;
@@ -125,7 +125,7 @@ impl Partition {
 
     /// Sets the standing of this broker, and fails the waiting writes if it affects this partition. It has to be
     /// set again after the partition's metadata has changed.
-    pub fn set_standing(&self, standing: &Standing) {
+    pub fn set_standing(&self, standing: &BrokerStanding) {
         let mut inner = self.lock();
         if inner.core.replica.handle_standing(standing) {
             inner.core.waiters.release_all();

@@ -33,7 +33,7 @@ pub use record::{Record, Unreadable};
 pub use response::Response;
 pub use rights::{Access, AllRights, Resource, Rights};
 pub use state::Registry;
-pub use unserved::{Survey, Unserved};
+pub use unserved::{Unserved, UnservedSurvey};
 
 pub const TOPIC: &str = "_schemas";
 /// The group in which Confluent's registry and Karapace elect their writer.

@@ -64,9 +64,9 @@ impl Unserved {
 
 /// Takes the records of the topic in their order. What was deleted does not count.
 #[derive(Debug, Default)]
-pub struct Survey(BTreeMap<Vec<u8>, Vec<Unserved>>);
+pub struct UnservedSurvey(BTreeMap<Vec<u8>, Vec<Unserved>>);
 
-impl Survey {
+impl UnservedSurvey {
     pub fn apply(&mut self, offset: i64, key: Option<&[u8]>, value: Option<&[u8]>) {
         let Some(key) = key else { return };
         self.0.remove(key);

@@ -9,7 +9,7 @@
 
 use std::path::Path;
 
-use ottla_drivers::tiering::Standing;
+use ottla_drivers::tiering::BucketStanding;
 use ottla_protocol::ids::Offset;
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::Survival;
@@ -111,7 +111,7 @@ fn check_restraint(copy: &mut World, allowed: Option<&Vec<Offset>>) {
         );
     }
     for process in copy.brokers.values().filter_map(|broker| broker.process.as_ref()) {
-        if !matches!(process.checks.verdict.standing, Standing::Foreign(_)) {
+        if !matches!(process.checks.verdict.standing, BucketStanding::Foreign(_)) {
             copy.history
                 .violate(&copy.env, format!("accident: a broker has found {:?}", process.checks.verdict));
         }

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::catalog::TableError;
 use crate::commit::Table;
-use crate::continuity::{BreakKind, Survey, check_complete};
+use crate::continuity::{BreakKind, ContinuitySurvey, check_complete};
 pub use crate::lag_group::TableState;
 use crate::lag_group::{Heartbeat, SILENCE_MS_MAX};
 use crate::maintenance::ROLLED_BACK;
@@ -140,7 +140,8 @@ async fn add_state(
     table: &Table,
 ) -> Result<(), TableError> {
     let (source, state) = (&tables.source, table.state());
-    let survey = Survey::take(source, topic, &state, source.bounds(&topic.metadata).await, true).await;
+    let survey =
+        ContinuitySurvey::take(source, topic, &state, source.bounds(&topic.metadata).await, true).await;
     let notes = survey.position.notes();
     (status.rows, status.files, status.bytes) = (state.rows, state.files, state.bytes);
     (status.location, status.committed_ms) = (Some(state.location.clone()), state.committed_ms);
@@ -174,7 +175,7 @@ async fn add_state(
 async fn measure_lag(
     tables: &Tables,
     topic: &SourceTopic,
-    survey: &Survey,
+    survey: &ContinuitySurvey,
 ) -> Result<(i64, Option<i64>), TableError> {
     survey.error.clone().map_or(Ok(()), Err)?;
     let (mut lag, mut age_ms) = (0, Some(0));

@@ -39,7 +39,7 @@ pub use reading::{Run, find_by_time, first_by_time, read_batches};
 pub use schemas::Schemas;
 pub use store::{Store, StoreError, TierError, unless_failed};
 pub use successor::{Added, Successor};
-pub use survey::{Committed, Survey};
+pub use survey::{Committed, ObjectSurvey};
 pub use transactions::{Aborted, Crossing, Ending};
 
 pub const FORMAT_VERSION: u16 = 1;

@@ -25,7 +25,7 @@ pub struct Committed {
 }
 
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct ObjectSurvey {
     /// From the log start to the committed end, with placeholders for the offsets of which nothing was found.
     pub objects: Vec<Added>,
     /// The bare names of the partition's files.
@@ -40,7 +40,7 @@ pub struct Survey {
     pub is_overtaken: bool,
 }
 
-impl Survey {
+impl ObjectSurvey {
     /// Fails only if a request does.
     pub async fn of(
         store: &impl Store,

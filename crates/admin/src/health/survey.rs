@@ -27,7 +27,7 @@ const NOT_AUTHORIZED: &str = "some checks require the Describe permission on the
 
 /// What the brokers report about the cluster and themselves.
 #[derive(Default)]
-pub struct Survey {
+pub struct HealthSurvey {
     pub cluster: ClusterInfo,
     /// Sends all requests to the broker with the newest metadata; `None` if any broker will do.
     pub best_informed: Option<Admin>,
@@ -67,12 +67,16 @@ enum Answer {
 /// By broker id.
 type Answers = BTreeMap<i32, Answer>;
 
-impl Survey {
+impl HealthSurvey {
     /// `cluster` may be stale. With a `topic`, only its blocked writes and disks are reported.
-    pub fn of<'a>(admin: &'a Admin, cluster: ClusterInfo, topic: Option<&'a str>) -> BoxFuture<'a, Survey> {
+    pub fn of<'a>(
+        admin: &'a Admin,
+        cluster: ClusterInfo,
+        topic: Option<&'a str>,
+    ) -> BoxFuture<'a, HealthSurvey> {
         Box::pin(async move {
             let allowed = briefly(PATIENCE, admin.cluster_authorized_operations());
-            let (mut survey, allowed) = tokio::join!(Survey::of_metadata(admin, cluster), allowed);
+            let (mut survey, allowed) = tokio::join!(HealthSurvey::of_metadata(admin, cluster), allowed);
             // Simply trying would add a denial to the audit trail.
             if allowed.is_some_and(|allowed| !allowed.contains(&Operation::Describe)) {
                 survey.note_not_authorized();
@@ -83,7 +87,7 @@ impl Survey {
             if let Some(best) = survey.best_broker(&answers).map(|it| pinned(admin, &it.address()))
                 && let Some(cluster) = briefly(PATIENCE, best.describe_cluster()).await
             {
-                survey = Survey::of_metadata(&best, cluster).await;
+                survey = HealthSurvey::of_metadata(&best, cluster).await;
                 survey.best_informed = Some(best);
                 survey.ask_remaining(admin, topic, &mut answers).await;
             }
@@ -92,12 +96,12 @@ impl Survey {
         })
     }
 
-    async fn of_metadata(admin: &Admin, cluster: ClusterInfo) -> Survey {
+    async fn of_metadata(admin: &Admin, cluster: ClusterInfo) -> HealthSurvey {
         let (offline, conditions) = tokio::join!(
             checked("the list of offline brokers", PATIENCE, brokers::offline(admin, &cluster)),
             checked("the list of degraded brokers", PATIENCE, admin.list_broker_conditions()),
         );
-        let mut survey = Survey { cluster, ..Survey::default() };
+        let mut survey = HealthSurvey { cluster, ..HealthSurvey::default() };
         survey.offline_brokers = survey.or_incomplete(offline);
         survey.conditions = survey.or_incomplete(conditions);
         survey
@@ -218,7 +222,7 @@ impl Survey {
             && self.blocked_writes.is_empty())
     }
 
-    /// The addresses at which this client finds the [`Survey::unresponsive_brokers`].
+    /// The addresses at which this client finds the [`HealthSurvey::unresponsive_brokers`].
     pub(crate) fn unresponsive_addresses(&self) -> Vec<String> {
         self.registered().filter(|it| self.is_unresponsive(it.id)).map(Broker::address).collect()
     }
@@ -254,7 +258,7 @@ impl Survey {
         }
     }
 
-    /// Whether the broker is among [`Survey::unresponsive_brokers`].
+    /// Whether the broker is among [`HealthSurvey::unresponsive_brokers`].
     pub fn is_unresponsive(&self, id: i32) -> bool {
         self.unresponsive_brokers.iter().any(|it| it.peer == id)
     }
@@ -373,18 +377,18 @@ mod tests {
     use crate::health::Health;
 
     /// Brokers 1 and 2 are online, and 3 is fenced.
-    fn registered() -> Survey {
+    fn registered() -> HealthSurvey {
         let broker = |id| {
             let mut broker = Broker::default();
             broker.id = id;
             broker
         };
-        let mut survey = Survey { offline_brokers: vec![broker(3)], ..Survey::default() };
+        let mut survey = HealthSurvey { offline_brokers: vec![broker(3)], ..HealthSurvey::default() };
         survey.cluster.brokers = vec![broker(1), broker(2)];
         survey
     }
 
-    fn surveyed(answers: [Answer; 3]) -> Survey {
+    fn surveyed(answers: [Answer; 3]) -> HealthSurvey {
         let mut survey = registered();
         survey.add((1..).zip(answers).collect());
         survey

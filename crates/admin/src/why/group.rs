@@ -9,7 +9,7 @@ use ottla_client_sdk::{Admin, Client, Error, Operation};
 use super::progress::{Progress, Why};
 use super::topic::{self, Evidence};
 use super::{Finding, lost_quorum};
-use crate::health::Survey;
+use crate::health::HealthSurvey;
 use crate::lookups::{PATIENCE, briefly};
 use crate::refusals::{Related, Subject};
 use crate::{brokers, omissions};
@@ -45,7 +45,7 @@ fn no_controller(admin: &Admin) -> BoxFuture<'_, Option<Finding>> {
         if brokers::controller(admin, &cluster, PATIENCE).await.is_some() {
             return None;
         }
-        let mut survey = Survey::of(admin, cluster, None).await;
+        let mut survey = HealthSurvey::of(admin, cluster, None).await;
         survey.check_quorum(admin).await;
         let is_hint = survey.unresponsive_brokers.is_empty() && survey.blocked_writes.is_empty();
         Some(lost_quorum(&survey)?.hint_if(is_hint))

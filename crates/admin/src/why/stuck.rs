@@ -60,28 +60,30 @@ impl From<Option<&Status>> for StatusFields {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Survey {
+pub struct GroupStatuses {
     /// By group id. Groups that could not be judged are missing, as all are in a cluster without a history.
     pub statuses: BTreeMap<String, Status>,
     /// Whether the cluster has a history, but groups are missing all the same. That has been reported as an omission.
     pub is_partial: bool,
 }
 
-impl Survey {
+impl GroupStatuses {
     /// `listed` has the offsets of the groups, if the caller has looked them up.
     pub fn of<'a>(
         admin: &'a Admin,
         groups: &'a [&GroupListing],
         listed: Option<&'a BTreeMap<String, ListedGroup>>,
-    ) -> BoxFuture<'a, Survey> {
+    ) -> BoxFuture<'a, GroupStatuses> {
         Box::pin(async move {
-            survey(admin, groups, listed).await.unwrap_or_else(|error| Survey::failed(&error.to_string()))
+            survey(admin, groups, listed)
+                .await
+                .unwrap_or_else(|error| GroupStatuses::failed(&error.to_string()))
         })
     }
 
-    pub fn failed(why: &str) -> Survey {
+    pub fn failed(why: &str) -> GroupStatuses {
         omissions::report(format!("cannot determine which groups are stuck: {why}"));
-        Survey { is_partial: true, ..Survey::default() }
+        GroupStatuses { is_partial: true, ..GroupStatuses::default() }
     }
 }
 
@@ -89,7 +91,7 @@ async fn survey(
     admin: &Admin,
     groups: &[&GroupListing],
     listed: Option<&BTreeMap<String, ListedGroup>>,
-) -> Result<Survey, Error> {
+) -> Result<GroupStatuses, Error> {
     let [attempts, backlog] =
         [ATTEMPTS_APART_MS_MAX, 2 * BACKLOG_MS].map(|ms| Duration::from_millis(ms.unsigned_abs()));
     let of_groups = Query { kinds: &[Kind::Group], age_max: attempts, step: attempts, ..Query::default() };
@@ -97,7 +99,7 @@ async fn survey(
     let (Some(of_groups), Some(of_logs)) =
         tokio::try_join!(History::ask(admin, &of_groups), History::ask(admin, &of_logs))?
     else {
-        return Ok(Survey::default());
+        return Ok(GroupStatuses::default());
     };
     let (mut statuses, mut active) = (BTreeMap::new(), Vec::new());
     for &group in groups {
@@ -164,7 +166,7 @@ async fn survey(
             "group {id:?}{more} may not be stuck: the check for aborted records did not finish"
         ));
     }
-    Ok(Survey { statuses, is_partial })
+    Ok(GroupStatuses { statuses, is_partial })
 }
 
 /// Whether the group is expected to keep up. `has` tells whether an event has occurred recently.

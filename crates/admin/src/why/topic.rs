@@ -21,7 +21,7 @@ use self::traffic::Traffic;
 use super::aborted::{self, Aborted};
 use super::{Finding, ago, lost_quorum, needed, topic_settings};
 use crate::disks::DiskActivity;
-use crate::health::{self, BlockedWrites, Survey, Trouble};
+use crate::health::{self, BlockedWrites, HealthSurvey, Trouble};
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
 use crate::names::is_near;
 use crate::refusals::{Related, Subject};
@@ -83,7 +83,7 @@ impl TopicWhy {
 }
 
 /// `None` without the permission: asking anyway would add to the errors that brokers remember.
-async fn survey(admin: &Admin, topic: &str) -> Option<Survey> {
+async fn survey(admin: &Admin, topic: &str) -> Option<HealthSurvey> {
     let what = "the links and disks of the brokers";
     let cluster = admin.describe_cluster().await;
     let allowed = needed(what, PATIENCE, admin.cluster_authorized_operations()).await;
@@ -91,9 +91,9 @@ async fn survey(admin: &Admin, topic: &str) -> Option<Survey> {
         return None;
     }
     let Some(cluster) = needed(what, PATIENCE, std::future::ready(cluster)).await else {
-        return Some(Survey::default());
+        return Some(HealthSurvey::default());
     };
-    let mut survey = Survey::of(admin, cluster, Some(topic)).await;
+    let mut survey = HealthSurvey::of(admin, cluster, Some(topic)).await;
     survey.check_quorum(admin).await;
     Some(survey)
 }
@@ -177,7 +177,7 @@ impl Evidence {
     pub fn gather<'a>(
         client: &'a Client,
         name: &'a str,
-        survey: Option<Survey>,
+        survey: Option<HealthSurvey>,
     ) -> BoxFuture<'a, Result<Evidence, Error>> {
         Box::pin(async move {
             let admin = client.admin();
@@ -208,7 +208,7 @@ impl Evidence {
         })
     }
 
-    async fn gather_topic(&mut self, client: &Client, informed: &Admin, topic: Topic, survey: Survey) {
+    async fn gather_topic(&mut self, client: &Client, informed: &Admin, topic: Topic, survey: HealthSurvey) {
         let (admin, names, topics) = (client.admin(), [self.name.as_str()], [topic]);
         let (logs, newest, writers, closed, mut troubled, conditions) = tokio::join!(
             logs(&admin, &topics),

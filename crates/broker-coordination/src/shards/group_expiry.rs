@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_broker_clients::metrics::budgets::Level;
 use ottla_groups::limits::GROUPS_MAX;
-use ottla_groups::{GroupShard, IdleGroup, Survey};
+use ottla_groups::{GroupShard, IdleGroup, IdleSurvey};
 use ottla_protocol::wire::Str;
 
 use super::groups::{GroupHost, Groups};
@@ -116,7 +116,7 @@ impl Groups {
         time.may_expire_state().then(|| time.delay_ms(self.context.host.config.machine.offsets_retention_ms))
     }
 
-    /// Finds the idle groups, and records their totals. See [`Survey::partitions`].
+    /// Finds the idle groups, and records their totals. See [`IdleSurvey::partitions`].
     fn survey(
         &self,
         delay_ms: i64,
@@ -126,7 +126,7 @@ impl Groups {
         let (wall_ms, held_bytes) = (self.context.clock.now().wall_ms - delay_ms, memory.held_bytes());
         let mut shards = Vec::new();
         for shard in self.all() {
-            let mut survey = Survey { idle_groups: Vec::new(), partitions: partitions.take() };
+            let mut survey = IdleSurvey { idle_groups: Vec::new(), partitions: partitions.take() };
             let read = shard.read_in_steps(|machine, behind| {
                 machine.survey(behind.map(|id| &**id), wall_ms, &mut survey)
             });

@@ -82,7 +82,7 @@ pub struct SessionRequest<'a> {
 }
 
 /// A session after a request.
-pub struct Round {
+pub struct SessionStep {
     pub member: Arc<Member>,
     pub partitions: Arc<BTreeSet<PartitionId>>,
     /// Those that it did not have before.
@@ -112,7 +112,7 @@ impl ShareSessions {
     ///
     /// # Errors
     /// SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH, SHARE_SESSION_LIMIT_REACHED: the client then opens a new one.
-    pub fn advance(&self, request: SessionRequest<'_>) -> Result<Round, ErrorCode> {
+    pub fn advance(&self, request: SessionRequest<'_>) -> Result<SessionStep, ErrorCode> {
         let SessionRequest { connection, group_id, member_id, epoch, mut named, forgotten } = request;
         let key = (group_id.clone(), member_id.clone());
         let mut sessions = self.lock();
@@ -122,7 +122,7 @@ impl ShareSessions {
         }
         if epoch == CLOSING_EPOCH {
             let member = sessions.remove(&key).ok_or(ErrorCode::ShareSessionNotFound)?.member.clone();
-            return Ok(Round { member, partitions: Arc::default(), added: Vec::new() });
+            return Ok(SessionStep { member, partitions: Arc::default(), added: Vec::new() });
         }
         if epoch == OPENING_EPOCH {
             sessions.remove(&key);
@@ -153,7 +153,11 @@ impl ShareSessions {
         }
         session.next_epoch = epoch.checked_add(1).unwrap_or(1);
         session.connection_id = connection.id();
-        Ok(Round { member: session.member.clone(), partitions: session.partitions.clone(), added: named })
+        Ok(SessionStep {
+            member: session.member.clone(),
+            partitions: session.partitions.clone(),
+            added: named,
+        })
     }
 
     fn refuse(&self, connection: &ConnectionInfo) -> ErrorCode {

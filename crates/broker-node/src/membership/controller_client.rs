@@ -9,7 +9,7 @@ use ottla_cluster::config::ConfigMap;
 use ottla_cluster::error_text::error_text;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::links::BrokenLink;
-use ottla_cluster::replica::Standing;
+use ottla_cluster::replica::BrokerStanding;
 use ottla_cluster::tiering::{TierRequest, alter_tiers_request, bucket_owner_request};
 use ottla_coordinator::{Committed, CoordinatorHandle, RequestError};
 use ottla_partition::Partition;
@@ -90,7 +90,7 @@ impl ControllerClient {
 
     /// Whether this broker can rely on the leaderships in its metadata.
     #[must_use]
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> BrokerStanding {
         self.lifecycle.standings().borrow().clone()
     }
 

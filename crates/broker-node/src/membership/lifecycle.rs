@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::replica::{Standing, StandingDetector};
+use ottla_cluster::replica::{BrokerStanding, StandingDetector};
 use ottla_coordinator::CoordinatorHandle;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -81,7 +81,7 @@ pub struct Lifecycle {
     followers: Mutex<FollowerContacts>,
     /// `broker.session.timeout.ms`, while heartbeats are sent.
     session: watch::Sender<Option<Duration>>,
-    standing: watch::Sender<Standing>,
+    standing: watch::Sender<BrokerStanding>,
     leases: Leases,
     confirmation: Confirmation,
     is_starting: AtomicBool,
@@ -207,8 +207,8 @@ impl Lifecycle {
         let (now, standing) = (Instant::now(), self.standing.borrow().clone());
         let has_lease = !self.leases.has_ended(self.leases.current(), now);
         match standing {
-            Standing::Isolated { unreachable } if has_lease => unreachable,
-            Standing::Trusted if has_lease && !self.may_be_deposed(image) => {
+            BrokerStanding::Isolated { unreachable } if has_lease => unreachable,
+            BrokerStanding::Trusted if has_lease && !self.may_be_deposed(image) => {
                 // Without a controller, a follower's silence is harmless once it has lasted for a session without causing isolation.
                 let is_disconnected = *self.state.borrow() == BrokerState::Disconnected;
                 let sent = self.last_heartbeat.borrow().sent;
@@ -216,7 +216,7 @@ impl Lifecycle {
                     if is_disconnected { now.checked_sub(session) } else { connected_until(sent) };
                 self.followers().overdue(now, explained_until)
             }
-            Standing::Trusted | Standing::Isolated { .. } | Standing::Replaced => {
+            BrokerStanding::Trusted | BrokerStanding::Isolated { .. } | BrokerStanding::Replaced => {
                 image.brokers().map(|broker| broker.id).filter(|id| *id != self.id).collect()
             }
         }
@@ -224,7 +224,7 @@ impl Lifecycle {
 
     /// The broker's standing, and its changes.
     #[must_use]
-    pub fn standings(&self) -> watch::Receiver<Standing> {
+    pub fn standings(&self) -> watch::Receiver<BrokerStanding> {
         self.standing.subscribe()
     }
 
@@ -260,13 +260,13 @@ impl Lifecycle {
     #[must_use]
     pub fn is_isolated(&self) -> bool {
         matches!(*self.state.borrow(), BrokerState::Replaced | BrokerState::Isolated)
-            || *self.standing.borrow() != Standing::Trusted
+            || *self.standing.borrow() != BrokerStanding::Trusted
     }
 
     /// Whether this broker is known to be fenced, although its metadata says otherwise.
     #[must_use]
     pub fn is_replaced(&self) -> bool {
-        *self.standing.borrow() == Standing::Replaced
+        *self.standing.borrow() == BrokerStanding::Replaced
     }
 
     /// Whether others may lead the partitions that this broker leads according to `image`: it is fenced, or was and has not applied the
@@ -514,7 +514,7 @@ impl Lifecycle {
             self.infer_state(context, &image, &standing);
             let is_new = *self.standing.borrow() != standing;
             // Writes that wait after a stall must not resume before the partitions have learned of the isolation.
-            let defers_lease = is_new && matches!(standing, Standing::Isolated { .. });
+            let defers_lease = is_new && matches!(standing, BrokerStanding::Isolated { .. });
             if is_new {
                 log_standing(&standing);
                 self.standing.send_replace(standing);
@@ -536,7 +536,7 @@ impl Lifecycle {
     }
 
     /// Updates the state with what has happened since the last response to a heartbeat.
-    fn infer_state(&self, context: &HeartbeatContext, image: &MetadataImage, standing: &Standing) {
+    fn infer_state(&self, context: &HeartbeatContext, image: &MetadataImage, standing: &BrokerStanding) {
         if matches!(*self.state.borrow(), BrokerState::Fenced | BrokerState::MayStop) {
             return;
         }
@@ -544,7 +544,8 @@ impl Lifecycle {
         let is_newer = image.index() > self.answered_index.load(Ordering::Relaxed);
         let is_disconnected = self.detector().is_disconnected();
         if is_disconnected {
-            let state = if is_fenced || *standing == Standing::Replaced || (context.has_stale_leaders)() {
+            let state = if is_fenced || *standing == BrokerStanding::Replaced || (context.has_stale_leaders)()
+            {
                 BrokerState::Replaced
             } else if self.is_affected(image, standing) {
                 BrokerState::Isolated
@@ -558,10 +559,10 @@ impl Lifecycle {
     }
 
     /// False for a trusted broker, and for an isolated one that leads partitions and can serve all of them.
-    fn is_affected(&self, image: &MetadataImage, standing: &Standing) -> bool {
+    fn is_affected(&self, image: &MetadataImage, standing: &BrokerStanding) -> bool {
         let partitions = image.topics().flat_map(|topic| topic.partitions()).map(|(_, partition)| partition);
         let mut led = partitions.filter(|partition| partition.leader == self.id).peekable();
-        *standing != Standing::Trusted
+        *standing != BrokerStanding::Trusted
             && (led.peek().is_none() || led.any(|it| standing.affects(it.isr.iter().chain(&it.eligible))))
     }
 
@@ -634,15 +635,15 @@ impl Lifecycle {
     }
 }
 
-fn log_standing(standing: &Standing) {
+fn log_standing(standing: &BrokerStanding) {
     match standing {
-        Standing::Trusted => tracing::info!("this broker relies on its metadata again"),
-        Standing::Isolated { unreachable } => tracing::warn!(
+        BrokerStanding::Trusted => tracing::info!("this broker relies on its metadata again"),
+        BrokerStanding::Isolated { unreachable } => tracing::warn!(
             unreachable = ?unreachable.iter().map(|id| id.0).collect::<Vec<_>>(),
             "this broker reaches neither the controller nor a majority of the brokers, and cannot tell whether they are down or \
              have replaced it: it serves reads, but partitions that an unreachable broker could lead refuse writes"
         ),
-        Standing::Replaced => tracing::warn!(
+        BrokerStanding::Replaced => tracing::warn!(
             "this broker was replaced and its metadata is out of date: it sends clients to other brokers"
         ),
     }

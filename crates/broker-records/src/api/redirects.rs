@@ -22,7 +22,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use ottla_broker_replicas::partitions::standing::has_stale_leaders;
-use ottla_cluster::replica::Standing;
+use ottla_cluster::replica::BrokerStanding;
 
 use crate::api::call::Call;
 use crate::api::state::NodeEndpoint;
@@ -105,7 +105,7 @@ impl Redirects {
     /// The broker to which this client is sent for isolated partitions; `None` if its connection may be closed instead.
     pub fn detour(&self, call: &Call) -> Option<NodeEndpoint> {
         let Call { state, connection, .. } = call;
-        let Standing::Isolated { unreachable } = state.controller.standing() else { return None };
+        let BrokerStanding::Isolated { unreachable } = state.controller.standing() else { return None };
         if !state.observations.is_librdkafka(connection.id()) || has_stale_leaders(&state.partitions.topics) {
             return None;
         }

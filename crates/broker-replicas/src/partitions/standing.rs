@@ -1,5 +1,5 @@
 //! Asks other brokers whether this one is fenced while the controller does not respond or after a stall, and applies
-//! the resulting [`Standing`] to the partitions. `ottla_cluster::replica::StandingDetector` makes the decisions.
+//! the resulting [`BrokerStanding`] to the partitions. `ottla_cluster::replica::StandingDetector` makes the decisions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ottla_broker_node::membership::lifecycle::Lifecycle;
 use ottla_cluster::image::MetadataImage;
-use ottla_cluster::replica::Standing;
+use ottla_cluster::replica::BrokerStanding;
 use ottla_protocol::generated::describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use ottla_protocol::ids::BrokerId;
 use ottla_transport::client::{Client, ClientError};
@@ -40,7 +40,7 @@ async fn apply(partitions: &Partitions, lifecycle: &Lifecycle) {
     loop {
         images.mark_unchanged();
         let (standing, topics) = (standings.borrow_and_update().clone(), partitions.topics.clone());
-        let is_trusted = standing == Standing::Trusted;
+        let is_trusted = standing == BrokerStanding::Trusted;
         // The lock of a partition may be held during a write.
         let set = move || topics.partitions().iter().for_each(|partition| partition.set_standing(&standing));
         // A panic has been logged already.

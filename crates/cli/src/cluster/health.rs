@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_admin::health::{self, Health, Survey, Trouble, Troubled};
+use ottla_admin::health::{self, Health, HealthSurvey, Trouble, Troubled};
 use ottla_admin::lookups::{PATIENCE, checked};
 use ottla_admin::reach::{Reach, UnreachableBroker};
 use ottla_admin::{brokers, omissions};
@@ -61,7 +61,7 @@ impl<'a> UnhealthyPartition<'a> {
 }
 
 /// The advertised address of a broker is not in question if other brokers cannot reach it either.
-fn remark_on_unreachable(brokers: &[UnreachableBroker], survey: &Survey) {
+fn remark_on_unreachable(brokers: &[UnreachableBroker], survey: &HealthSurvey) {
     let brokers: Vec<_> = brokers.iter().filter(|it| !survey.is_unresponsive(it.broker)).collect();
     for UnreachableBroker { broker, address, reason } in &brokers {
         remark(&format!("broker {broker} cannot be reached at its advertised address {address}: {reason}"));
@@ -124,7 +124,7 @@ pub(super) async fn of_partitions(session: &mut Session) -> Result<ExitCode> {
 }
 
 /// Lists the broken links only if there are more than `links_in_line_max`.
-fn remark_on_survey(survey: &Survey, links_in_line_max: usize) {
+fn remark_on_survey(survey: &HealthSurvey, links_in_line_max: usize) {
     if survey.is_quorum_lost {
         remark("no controller is available: a majority of the metadata quorum is down or unreachable");
     }
@@ -146,7 +146,7 @@ fn remark_on_survey(survey: &Survey, links_in_line_max: usize) {
 
 /// The parts of the line of `ottla health` on blocked writes and broken links. Only Ottla reports refusals,
 /// so `under_min_isr` is the count according to the metadata.
-fn availability_summary(survey: &Survey, under_min_isr: usize) -> Vec<String> {
+fn availability_summary(survey: &HealthSurvey, under_min_isr: usize) -> Vec<String> {
     let blocked = |is_refused: bool| -> i64 {
         survey
             .blocked_writes

@@ -14,7 +14,7 @@ use crate::limits::DEGRADED_ISR_MIN;
 use crate::planted::{Bug, planted};
 use crate::timeouts::PROBATION_MS;
 
-use super::{EpochEnd, Leadership, Measure, Objection, Progress, Replica, Role, Serving, Standing};
+use super::{BrokerStanding, EpochEnd, Leadership, Measure, Objection, Progress, Replica, Role, Serving};
 pub use handover::HandoverAnswer;
 use handover::HandoverState;
 use yielding::Comparison;
@@ -186,7 +186,7 @@ pub(super) struct LeaderState {
     handover: HandoverState,
 }
 
-/// The [`Standing`] of a broker, for a leadership that it affects.
+/// The [`BrokerStanding`] of a broker, for a leadership that it affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Suspicion {
     Isolated,
@@ -547,19 +547,19 @@ impl Replica {
 
     /// Sets the standing of this replica's broker, for the present leader epoch. Returns
     /// [`Replica::is_isolated`].
-    pub fn handle_standing(&mut self, standing: &Standing) -> bool {
+    pub fn handle_standing(&mut self, standing: &BrokerStanding) -> bool {
         if let Role::Leader(state) = &mut self.role {
             let proposed = state.proposal.iter().flat_map(|proposal| &proposal.isr).map(|(id, _)| id);
             let candidates = state.leadership.isr.iter().chain(&state.leadership.eligible).chain(proposed);
             let is_affected = standing.affects(candidates) && !planted(Bug::ReplacedLeaderServes);
-            let is_replaced = *standing == Standing::Replaced;
+            let is_replaced = *standing == BrokerStanding::Replaced;
             state.suspicion =
                 is_affected.then_some(if is_replaced { Suspicion::Replaced } else { Suspicion::Isolated });
         }
         self.is_isolated()
     }
 
-    /// Whether this leader refuses writes because of its broker's [`Standing`]. It serves reads unless it is
+    /// Whether this leader refuses writes because of its broker's [`BrokerStanding`]. It serves reads unless it is
     /// also stale.
     #[must_use]
     pub fn is_isolated(&self) -> bool {

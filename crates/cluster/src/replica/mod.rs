@@ -53,7 +53,7 @@ pub use leader::{
     ProposalAnswer, ProposalError,
 };
 pub use objection::{Objection, Truncation};
-pub use standing::{Standing, StandingDetector};
+pub use standing::{BrokerStanding, StandingDetector};
 
 /// What an acknowledgement by all replicas means for a topic (`ottla.durability`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

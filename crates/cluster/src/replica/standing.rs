@@ -21,7 +21,7 @@
 //!    `handle_peer_confirmation` if it says that this broker is not fenced.
 //! 4. For a write with `acks=1`, it reads [`StandingDetector::lease_end_ms`] before the append, and acknowledges
 //!    if that time has not passed after the append. Otherwise the write waits until a later update has extended the
-//!    lease beyond the present, or the standing is [`Standing::Replaced`]. If `stalled_ms` is then later than the
+//!    lease beyond the present, or the standing is [`BrokerStanding::Replaced`]. If `stalled_ms` is then later than the
 //!    lease that was read, the write is acknowledged only if the partition still has the same leader epoch, and the
 //!    standing does not affect it. A partition that no other replica can lead needs none of this.
 
@@ -48,7 +48,7 @@ const CONTROLLER_PRIORITY_MS: i64 = 250;
 
 /// Whether a broker can rely on the leaderships in its metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum BrokerStanding {
     /// Nothing indicates that it was replaced. This includes a cluster that has only lost its quorum.
     #[default]
     Trusted,
@@ -62,7 +62,7 @@ pub enum Standing {
     Replaced,
 }
 
-impl Standing {
+impl BrokerStanding {
     /// Whether a partition may have lost its leader on this broker, if these replicas can be elected.
     pub fn affects<'a>(&self, mut candidates: impl Iterator<Item = &'a BrokerId>) -> bool {
         match self {
@@ -73,7 +73,7 @@ impl Standing {
     }
 }
 
-/// Derives a broker's [`Standing`] from its heartbeats and its contact with other brokers.
+/// Derives a broker's [`BrokerStanding`] from its heartbeats and its contact with other brokers.
 #[derive(Debug)]
 pub struct StandingDetector {
     me: BrokerId,
@@ -89,7 +89,7 @@ pub struct StandingDetector {
     answered_index: i64,
     /// Whether that response said that this broker is fenced.
     is_fenced: bool,
-    standing: Standing,
+    standing: BrokerStanding,
     lease_end_ms: i64,
     stalled_ms: i64,
     /// Set from a stall until the standing is confirmed.
@@ -125,7 +125,7 @@ impl StandingDetector {
             silence: None,
             answered_index: -1,
             is_fenced: false,
-            standing: Standing::Trusted,
+            standing: BrokerStanding::Trusted,
             lease_end_ms: i64::MAX,
             stalled_ms: i64::MIN,
             confirmations: None,
@@ -188,7 +188,7 @@ impl StandingDetector {
     /// Whether writes wait for the outcome of a stall. More frequent updates shorten that wait.
     #[must_use]
     pub fn is_confirming(&self) -> bool {
-        self.confirmations.is_some() && self.standing != Standing::Replaced
+        self.confirmations.is_some() && self.standing != BrokerStanding::Replaced
     }
 
     /// Whether the other brokers have to be asked, several times per session timeout.
@@ -208,7 +208,7 @@ impl StandingDetector {
     }
 
     /// Returns the standing with the applied metadata `image`. To be called several times a second.
-    pub fn update(&mut self, now_ms: i64, image: &MetadataImage) -> &Standing {
+    pub fn update(&mut self, now_ms: i64, image: &MetadataImage) -> &BrokerStanding {
         let gap_ms = self.updated_ms.replace(now_ms).map_or(0, |before_ms| now_ms - before_ms);
         let step_ms = gap_ms.min(STEP_MS_MAX);
         self.running_ms += step_ms;
@@ -220,14 +220,14 @@ impl StandingDetector {
         let has_witness = self.silence.as_ref().is_some_and(|silence| !silence.witnesses.is_empty());
         if image.broker(self.me).is_none_or(|own| own.fenced) {
             // The metadata has no leadership of this broker that could be outdated.
-            self.standing = Standing::Trusted;
+            self.standing = BrokerStanding::Trusted;
         } else if has_witness || (self.is_fenced && is_behind) {
-            self.standing = Standing::Replaced;
+            self.standing = BrokerStanding::Replaced;
         } else if let Some(silence) = self.silence.as_ref().filter(is_long) {
             self.standing = self.standing_among_peers(silence, image);
         } else if !is_behind {
             // A response alone ends no suspicion: the heartbeat may just have unfenced this broker.
-            self.standing = Standing::Trusted;
+            self.standing = BrokerStanding::Trusted;
         }
         self.update_lease(now_ms, gap_ms, image);
         &self.standing
@@ -255,9 +255,9 @@ impl StandingDetector {
         let agreeing = serving().filter(|it| it.id == self.me || confirmations.peers.contains(&it.id));
         let is_known_from_peers = match self.standing {
             // The partitions may not have been told yet.
-            Standing::Replaced => return false,
-            Standing::Isolated { .. } => true,
-            Standing::Trusted => agreeing.count() * 2 > serving().count(),
+            BrokerStanding::Replaced => return false,
+            BrokerStanding::Isolated { .. } => true,
+            BrokerStanding::Trusted => agreeing.count() * 2 > serving().count(),
         };
         let is_known =
             confirmations.has_controller || (is_known_from_peers && waited_ms > CONTROLLER_PRIORITY_MS);
@@ -265,7 +265,7 @@ impl StandingDetector {
         (is_known && image.index() >= self.answered_index) || waited_ms > self.session_ms
     }
 
-    fn standing_among_peers(&self, silence: &Silence, image: &MetadataImage) -> Standing {
+    fn standing_among_peers(&self, silence: &Silence, image: &MetadataImage) -> BrokerStanding {
         let is_silent = |id: &BrokerId| {
             self.contacts_ms.get(id).map_or(silence.duration_ms, |at_ms| self.running_ms - at_ms)
                 > self.session_ms
@@ -273,9 +273,9 @@ impl StandingDetector {
         let others = image.brokers().map(|broker| broker.id).filter(|id| *id != self.me);
         let unreachable: BTreeSet<_> = others.filter(is_silent).collect();
         if unreachable.len() * 2 < image.brokers().count() {
-            Standing::Trusted
+            BrokerStanding::Trusted
         } else {
-            Standing::Isolated { unreachable }
+            BrokerStanding::Isolated { unreachable }
         }
     }
 }
@@ -311,7 +311,7 @@ mod tests {
         }
 
         /// The standing after a time in which only `peers` have fetched.
-        fn after(&mut self, duration_ms: i64, peers: &[i32]) -> Standing {
+        fn after(&mut self, duration_ms: i64, peers: &[i32]) -> BrokerStanding {
             for _ in 0..duration_ms / 100 {
                 self.now_ms += 100;
                 self.detector.handle_heartbeat_sent();
@@ -341,18 +341,18 @@ mod tests {
         }
     }
 
-    fn isolated_from(ids: &[i32]) -> Standing {
-        Standing::Isolated { unreachable: ids.iter().copied().map(BrokerId).collect() }
+    fn isolated_from(ids: &[i32]) -> BrokerStanding {
+        BrokerStanding::Isolated { unreachable: ids.iter().copied().map(BrokerId).collect() }
     }
 
     #[test]
     fn isolation_takes_one_session_timeout() {
         let mut broker = Broker::one_of(3, false);
         assert!(!broker.detector.asks_peers());
-        assert_eq!(broker.after(SESSION_MS, &[]), Standing::Trusted);
+        assert_eq!(broker.after(SESSION_MS, &[]), BrokerStanding::Trusted);
         assert!(broker.detector.asks_peers() && !broker.detector.is_disconnected());
         assert_eq!(broker.after(100, &[]), isolated_from(&[2, 3]));
-        assert_eq!(broker.after(100, &[2]), Standing::Trusted);
+        assert_eq!(broker.after(100, &[2]), BrokerStanding::Trusted);
         assert_eq!(broker.after(SESSION_MS, &[]), isolated_from(&[2, 3]));
     }
 
@@ -360,16 +360,16 @@ mod tests {
     fn followers_may_fall_silent_before_the_controller() {
         let mut broker = Broker::one_of(3, false);
         broker.after(100, &[2, 3]);
-        assert_eq!(broker.after(1500, &[]), Standing::Trusted);
+        assert_eq!(broker.after(1500, &[]), BrokerStanding::Trusted);
         broker.detector.handle_heartbeat_response(10, false);
         assert_eq!(broker.after(SESSION_MS - 1500, &[]), isolated_from(&[2, 3]));
     }
 
     #[test]
     fn only_a_minority_is_isolated() {
-        assert_eq!(Broker::one_of(1, false).after(60_000, &[]), Standing::Trusted);
+        assert_eq!(Broker::one_of(1, false).after(60_000, &[]), BrokerStanding::Trusted);
         assert_eq!(Broker::one_of(2, false).after(60_000, &[]), isolated_from(&[2]));
-        assert_eq!(Broker::one_of(5, false).after(60_000, &[2, 3]), Standing::Trusted);
+        assert_eq!(Broker::one_of(5, false).after(60_000, &[2, 3]), BrokerStanding::Trusted);
         assert_eq!(Broker::one_of(5, false).after(60_000, &[2]), isolated_from(&[3, 4, 5]));
     }
 
@@ -377,7 +377,7 @@ mod tests {
     fn a_stall_of_the_process_is_not_isolation() {
         let mut broker = Broker::one_of(3, false);
         broker.now_ms += 60_000;
-        assert_eq!(broker.after(100, &[]), Standing::Trusted);
+        assert_eq!(broker.after(100, &[]), BrokerStanding::Trusted);
     }
 
     #[test]
@@ -451,22 +451,22 @@ mod tests {
         let mut broker = Broker::one_of(3, false);
         broker.detector.handle_peer_response(BrokerId(2), true);
         broker.detector.handle_peer_response(BrokerId(3), false);
-        assert_eq!(broker.after(60_000, &[]), Standing::Replaced);
+        assert_eq!(broker.after(60_000, &[]), BrokerStanding::Replaced);
         broker.detector.handle_peer_response(BrokerId(2), false);
-        assert_eq!(broker.after(0, &[]), Standing::Trusted);
+        assert_eq!(broker.after(0, &[]), BrokerStanding::Trusted);
     }
 
     #[test]
     fn a_fenced_broker_is_replaced_until_its_metadata_catches_up() {
         let mut broker = Broker::one_of(3, false);
         broker.detector.handle_heartbeat_response(11, false);
-        assert_eq!(broker.after(0, &[]), Standing::Trusted, "lag alone is normal");
+        assert_eq!(broker.after(0, &[]), BrokerStanding::Trusted, "lag alone is normal");
         broker.detector.handle_heartbeat_response(12, true);
-        assert_eq!(broker.after(0, &[]), Standing::Replaced);
+        assert_eq!(broker.after(0, &[]), BrokerStanding::Replaced);
         broker.detector.handle_heartbeat_response(13, false);
-        assert_eq!(broker.after(0, &[]), Standing::Replaced);
+        assert_eq!(broker.after(0, &[]), BrokerStanding::Replaced);
         broker.image.set_index(13);
-        assert_eq!(broker.after(0, &[]), Standing::Trusted);
+        assert_eq!(broker.after(0, &[]), BrokerStanding::Trusted);
     }
 
     #[test]
@@ -474,7 +474,7 @@ mod tests {
         for (fenced, index) in [(true, 11), (false, 9)] {
             let mut broker = Broker::one_of(3, fenced);
             broker.detector.handle_heartbeat_response(index, true);
-            assert_eq!(broker.after(0, &[]), Standing::Trusted);
+            assert_eq!(broker.after(0, &[]), BrokerStanding::Trusted);
         }
     }
 }

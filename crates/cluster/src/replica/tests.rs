@@ -151,7 +151,7 @@ fn a_leader_is_stale_once_a_member_of_the_isr_has_left() {
 
 #[test]
 fn isolation_affects_partitions_that_an_unreachable_broker_could_lead() {
-    let isolated = Standing::Isolated { unreachable: [BrokerId(3)].into() };
+    let isolated = BrokerStanding::Isolated { unreachable: [BrokerId(3)].into() };
     let eligible = Leadership { eligible: vec![BrokerId(3)], ..leadership(&[1], 2) };
     for (led, is_affected) in
         [(leadership(&[1, 2, 3], 2), true), (leadership(&[1, 2], 2), false), (eligible, true)]
@@ -161,8 +161,8 @@ fn isolation_affects_partitions_that_an_unreachable_broker_could_lead() {
         replica.handle_lead(led.clone());
         assert_eq!(replica.handle_standing(&isolated), is_affected);
         assert!(!replica.is_stale_leader());
-        assert!(!replica.handle_standing(&Standing::Trusted));
-        assert!(replica.handle_standing(&Standing::Replaced) && replica.is_stale_leader());
+        assert!(!replica.handle_standing(&BrokerStanding::Trusted));
+        assert!(replica.handle_standing(&BrokerStanding::Replaced) && replica.is_stale_leader());
         replica.handle_lead(Leadership { epoch: LeaderEpoch(2), ..led });
         assert!(!replica.is_isolated() && !replica.is_stale_leader(), "it was elected again");
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use maud::{Html, html};
 use ottla_admin::lookups::PATIENCE;
-use ottla_admin::why::stuck::{Status, Survey};
+use ottla_admin::why::stuck::{GroupStatuses, Status};
 use ottla_client_sdk::{Admin, GroupListing};
 use tokio::time::timeout;
 
@@ -18,17 +18,19 @@ const NAMED_MAX: usize = 10;
 /// One partition with many aborted records can take [`PATIENCE`] to examine, which must not cost the other groups their marks.
 const SURVEY_MAX: Duration = PATIENCE.saturating_mul(3);
 
-pub(crate) struct Stuck(Survey);
+pub(crate) struct Stuck(GroupStatuses);
 
 impl Stuck {
     /// Only all brokers together list the groups, and one that has just died must not hold up a page.
     pub async fn ask(admin: &Admin) -> Stuck {
         let survey = match timeout(2 * PATIENCE, admin.list_groups()).await {
-            Ok(Ok(groups)) => timeout(SURVEY_MAX, Survey::of(admin, &Vec::from_iter(&groups), None)).await,
-            Ok(Err(error)) => Ok(Survey::failed(&error.to_string())),
+            Ok(Ok(groups)) => {
+                timeout(SURVEY_MAX, GroupStatuses::of(admin, &Vec::from_iter(&groups), None)).await
+            }
+            Ok(Err(error)) => Ok(GroupStatuses::failed(&error.to_string())),
             Err(late) => Err(late),
         };
-        Stuck(survey.unwrap_or_else(|_late| Survey::failed("a broker did not respond in time")))
+        Stuck(survey.unwrap_or_else(|_late| GroupStatuses::failed("a broker did not respond in time")))
     }
 
     /// The rank, tone and text of a group's badge, if it has one.
@@ -111,7 +113,7 @@ mod tests {
             ("b", Status::Stuck("at offset 5".to_owned())),
             ("c", Status::FallingBehind),
         ];
-        let stuck = Stuck(Survey {
+        let stuck = Stuck(GroupStatuses {
             statuses: statuses.map(|(id, it)| (id.to_owned(), it)).into(),
             is_partial: false,
         });

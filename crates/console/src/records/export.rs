@@ -22,7 +22,7 @@ use super::content::{Content, Contents};
 use super::read::{Limits, memory_bytes};
 use super::scan::{Direction, Ranges, Row};
 use super::selection::{Match, Selection, cursor_after};
-use super::standing::Standing;
+use super::standing::UncommittedState;
 use super::view::{Shown, View, hex};
 use crate::page::Failure;
 use crate::visit::Visit;
@@ -130,9 +130,13 @@ async fn read(visit: &Visit, topic: &Topic, is_csv: bool) -> Result<Piece, Failu
 }
 
 /// What `ottla produce --json` reads. What is decoded stands beside its bytes.
-pub(super) fn json_line(record: &ConsumerRecord, contents: &Contents, standing: Option<Standing>) -> String {
+pub(super) fn json_line(
+    record: &ConsumerRecord,
+    contents: &Contents,
+    standing: Option<UncommittedState>,
+) -> String {
     let Contents { key, value } = contents;
-    let record = JsonRecord::from(record).with_transaction(standing.map(Standing::word));
+    let record = JsonRecord::from(record).with_transaction(standing.map(UncommittedState::word));
     let record = record.beside_decoded(Part::Key, &key.decoded).beside_decoded(Part::Value, &value.decoded);
     serde_json::to_string(&record).expect("its keys are text")
 }
@@ -164,7 +168,7 @@ fn csv_line(row: &Row<(ConsumerRecord, Match)>) -> String {
             fields.iter().map(csv::cell).collect::<Vec<_>>().join(",")
         },
         if headers.is_empty() { headers } else { text_cell(&headers) },
-        row.standing.map_or("", Standing::word).to_owned(),
+        row.standing.map_or("", UncommittedState::word).to_owned(),
     ];
     cells.join(",") + "\r\n"
 }

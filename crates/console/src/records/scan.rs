@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use ottla_client_sdk::ConsumerRecord;
 
-use super::standing::Standing;
+use super::standing::UncommittedState;
 use super::window::{Stride, Window};
 
 /// The size that the windows of all partitions together should stay below.
@@ -31,7 +31,7 @@ pub(super) struct Row<T> {
     pub offset: i64,
     pub timestamp_ms: i64,
     pub transaction_producer_id: Option<i64>,
-    pub standing: Option<Standing>,
+    pub standing: Option<UncommittedState>,
     pub content: T,
 }
 

@@ -12,7 +12,7 @@ use super::content::{Content, Decoding};
 use super::export::json_line;
 use super::read::{Limits, Reader, memory_bytes, size_bytes};
 use super::scan::{Direction, Row};
-use super::standing::{self, Standing};
+use super::standing::{self, UncommittedState};
 use super::view::{View, Views};
 use super::{UNCOMMITTED, chosen_partition, columns, payload, record_link, with_views};
 use crate::format;
@@ -67,7 +67,10 @@ pub(super) async fn find(visit: &Visit, fields: &Fields) -> Result<ConsumerRecor
     }
 }
 
-async fn find_any(visit: &Visit, fields: &Fields) -> Result<(ConsumerRecord, Option<Standing>), Failure> {
+async fn find_any(
+    visit: &Visit,
+    fields: &Fields,
+) -> Result<(ConsumerRecord, Option<UncommittedState>), Failure> {
     let (topic, partition, offset) = location(visit, fields).await?;
     let reader = Reader { client: &visit.client, topic: &topic.name, isolation: Isolation::Uncommitted };
     let ranges = reader.ranges(&[partition], Position::Beginning).await?;

@@ -21,7 +21,7 @@ const GAP_RECORDS_MAX: i64 = 1000;
 
 /// How the transaction of a record stands, unless it is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum UncommittedState {
     Aborted,
     Open,
     /// Behind the last stable offset, where the outcome cannot be asked for.
@@ -29,37 +29,37 @@ pub(super) enum Standing {
     Unknown,
 }
 
-impl Standing {
+impl UncommittedState {
     pub fn word(self) -> &'static str {
         match self {
-            Standing::Aborted => "aborted",
-            Standing::Open => "open",
-            Standing::HeldBack => "held back",
-            Standing::Unknown => "unknown",
+            UncommittedState::Aborted => "aborted",
+            UncommittedState::Open => "open",
+            UncommittedState::HeldBack => "held back",
+            UncommittedState::Unknown => "unknown",
         }
     }
 
     pub fn meaning(self) -> &'static str {
         match self {
-            Standing::Aborted => {
+            UncommittedState::Aborted => {
                 "The transaction was aborted. Consumers with read_committed skip this record."
             }
-            Standing::Open => {
+            UncommittedState::Open => {
                 "The transaction is still open. Consumers with read_committed wait until it completes."
             }
-            Standing::HeldBack => {
+            UncommittedState::HeldBack => {
                 "An earlier transaction is still open. The outcome of this record's transaction is unknown until that one completes."
             }
-            Standing::Unknown => "The cluster did not report whether the transaction was committed.",
+            UncommittedState::Unknown => "The cluster did not report whether the transaction was committed.",
         }
     }
 
     pub fn badge(self) -> Html {
         let (tone, label) = match self {
-            Standing::Aborted => (Tone::Bad, "Aborted"),
-            Standing::Open => (Tone::Warn, "Open transaction"),
-            Standing::HeldBack => (Tone::Warn, "Held back"),
-            Standing::Unknown => (Tone::Neutral, "Outcome unknown"),
+            UncommittedState::Aborted => (Tone::Bad, "Aborted"),
+            UncommittedState::Open => (Tone::Warn, "Open transaction"),
+            UncommittedState::HeldBack => (Tone::Warn, "Held back"),
+            UncommittedState::Unknown => (Tone::Neutral, "Outcome unknown"),
         };
         html! { span.standing title=(self.meaning()) { (page::badge(tone, label)) } }
     }
@@ -77,7 +77,7 @@ pub(super) async fn mark<T>(reader: &Reader<'_>, rows: &mut [Row<T>]) {
     rows.sort_by_key(|row| row.offset);
     let mut doubts = Doubts::new();
     for row in &mut rows {
-        row.standing = Some(Standing::Unknown);
+        row.standing = Some(UncommittedState::Unknown);
         doubts.entry(row.partition).or_default().push_back(&mut **row);
     }
     let partitions: Vec<i32> = doubts.keys().copied().collect();
@@ -88,7 +88,7 @@ pub(super) async fn mark<T>(reader: &Reader<'_>, rows: &mut [Row<T>]) {
     };
     // After a failure the records are still worth showing, and those that are left say that their standing is unknown.
     drop(timeout(LOOKUP_MAX, lookup).await);
-    if rows.iter().any(|row| row.standing == Some(Standing::Aborted)) {
+    if rows.iter().any(|row| row.standing == Some(UncommittedState::Aborted)) {
         let logs = timeout(LOG_START_MAX, reader.ranges(&partitions, Position::Beginning)).await;
         unmark_deleted(&mut rows, &logs.ok().and_then(Result::ok).unwrap_or_default());
     }
@@ -96,9 +96,9 @@ pub(super) async fn mark<T>(reader: &Reader<'_>, rows: &mut [Row<T>]) {
 
 /// The second reading also passes over what retention or a purge has deleted since the first.
 fn unmark_deleted<T>(rows: &mut [&mut Row<T>], logs: &Ranges) {
-    for row in rows.iter_mut().filter(|row| row.standing == Some(Standing::Aborted)) {
+    for row in rows.iter_mut().filter(|row| row.standing == Some(UncommittedState::Aborted)) {
         if logs.get(&row.partition).is_none_or(|log| row.offset < log.start) {
-            row.standing = Some(Standing::Unknown);
+            row.standing = Some(UncommittedState::Unknown);
         }
     }
 }
@@ -117,7 +117,7 @@ async fn mark_unstable<T>(reader: &Reader<'_>, doubts: &mut Doubts<'_, T>) -> Re
                 Some(producer.id) == row.transaction_producer_id
                     && producer.transaction_start_offset.is_some_and(|start| start <= row.offset)
             });
-            row.standing = Some(if is_open { Standing::Open } else { Standing::HeldBack });
+            row.standing = Some(if is_open { UncommittedState::Open } else { UncommittedState::HeldBack });
         }
     }
     doubts.retain(|_, rows| !rows.is_empty());
@@ -140,7 +140,7 @@ async fn mark_stable<T>(reader: &Reader<'_>, mut doubts: Doubts<'_, T>) -> Resul
         for (index, position, returned) in steps {
             let Some(rows) = doubts.get_mut(&index) else { continue };
             for row in rows.drain(..rows.partition_point(|row| row.offset < position)) {
-                row.standing = (Some(row.offset) != returned).then_some(Standing::Aborted);
+                row.standing = (Some(row.offset) != returned).then_some(UncommittedState::Aborted);
             }
             match rows.front().map(|row| row.offset) {
                 Some(next) if next - position > GAP_RECORDS_MAX => {
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn only_a_record_that_is_still_there_is_called_aborted() {
-        let (aborted, unknown) = (Some(Standing::Aborted), Some(Standing::Unknown));
+        let (aborted, unknown) = (Some(UncommittedState::Aborted), Some(UncommittedState::Unknown));
         let mut rows = [(0, 3, None), (0, 4, aborted), (0, 5, aborted), (1, 5, aborted)].map(
             |(partition, offset, standing)| Row {
                 partition,

@@ -25,7 +25,7 @@ use crate::model::{
 };
 use crate::options::{ABSENT_NAME, Mode, Restore, Selection};
 use crate::report::{Lack, Note, Observer};
-use crate::restoring::{SourceKind, Survey, new_names, old_names};
+use crate::restoring::{RestoreSurvey, SourceKind, new_names, old_names};
 use crate::salvage::Salvage;
 use crate::{SCHEMAS_TOPIC, transactions};
 
@@ -84,7 +84,7 @@ impl BackupSource {
         let cuts_of = |stored: &StoredTopic| stored.logs.iter().map(|log| log.cut.clone()).collect();
         let cuts =
             manifest.topics.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect_map();
-        let mut survey = Survey::new(cuts, restore, SourceKind::Backup);
+        let mut survey = RestoreSurvey::new(cuts, restore, SourceKind::Backup);
         read_all(place, &manifest.topics, observer, selection.skips_damage, |partition, chunk, loaded| {
             match loaded {
                 Ok(batches) => survey.feed(partition, batches, None),

@@ -18,7 +18,7 @@ use super::review::security::settings_of;
 use super::{access, durability, settings, upstream};
 use crate::decisions::Origins;
 use crate::error::Error;
-use crate::model::{Catalog, Security, Standing, Topic};
+use crate::model::{Catalog, Security, SourceFacts, Topic};
 use crate::options::{ABSENT_NAME, Selection};
 use crate::report::{Lack, Note};
 
@@ -331,7 +331,7 @@ fn note_of_user(name: &str) -> Note {
 async fn group_settings(
     admin: &Admin,
     selection: &Selection,
-    standing: &mut Standing,
+    standing: &mut SourceFacts,
 ) -> Result<Vec<Note>, sdk::Error> {
     let mut groups = match admin.list_config_resources().await {
         // Groups have settings since Kafka 4.0, and they can be listed since 4.1.
@@ -381,7 +381,7 @@ pub(super) async fn describe_brokers(admin: &Admin) -> Result<Vec<(Resource, Vec
     answers.into_iter().collect()
 }
 
-async fn broker_settings(admin: &Admin, standing: &mut Standing) -> Result<Vec<Note>, sdk::Error> {
+async fn broker_settings(admin: &Admin, standing: &mut SourceFacts) -> Result<Vec<Note>, sdk::Error> {
     let (mut notes, mut has_tokens) = (Vec::new(), false);
     let defaults = (Resource::Brokers, admin.describe_configs(&Resource::Brokers).await?);
     let brokers = describe_brokers(admin).await?;

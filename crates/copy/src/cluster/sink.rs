@@ -26,7 +26,7 @@ use super::{access, catalog, fetch, settings, source};
 use crate::ends::{Held, Promoted, Sink, Source};
 use crate::engine::tombstones;
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Topic, now_ms};
+use crate::model::{Bounds, ByPartition, Catalog, Cut, MirrorRound, Partition, Position, Run, Topic, now_ms};
 use crate::options::{Restore, Selection};
 use crate::report::Note;
 
@@ -348,7 +348,7 @@ impl Sink for ClusterSink {
         self.rounds_ms.borrow().get(&topic.name).copied()
     }
 
-    async fn keep_round(&self, round: &Round) -> Result<Vec<Note>, Error> {
+    async fn keep_round(&self, round: &MirrorRound) -> Result<Vec<Note>, Error> {
         if !self.target.has_standby_level().await? {
             return Ok(vec![Note::new(
                 "the target",

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::LocalBoxFuture;
 use ottla_client_sdk::Client;
-use ottla_registry::{Survey, TOPIC, Unserved};
+use ottla_registry::{TOPIC, Unserved, UnservedSurvey};
 
 use super::brokers::{Brokers, KnownTopic, Side};
 use super::schemas::read_records;
@@ -19,7 +19,7 @@ use crate::report::Note;
 pub fn unserved(client: &Client) -> LocalBoxFuture<'_, Result<BTreeSet<Unserved>, Error>> {
     Box::pin(async move {
         let brokers = Brokers::new(client, Side::Source);
-        let (mut survey, mut found) = (Survey::default(), BTreeSet::new());
+        let (mut survey, mut found) = (UnservedSurvey::default(), BTreeSet::new());
         for topic in client.admin().list_topics().await.map_err(Error::Source)? {
             let known = KnownTopic { name: topic.name.as_str(), id: topic.id, partitions: 1 };
             if known.name == TOPIC {

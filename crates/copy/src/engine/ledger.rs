@@ -13,7 +13,9 @@ use super::tombstones::note_old_end;
 use super::transfer::Job;
 use crate::ends::{Held, Promoted, Sink};
 use crate::error::Error;
-use crate::model::{Bounds, ByPartition, Catalog, Cut, Partition, Position, Standing, Tenure, Topic, now_ms};
+use crate::model::{
+    Bounds, ByPartition, Catalog, Cut, Partition, Position, SourceFacts, Tenure, Topic, now_ms,
+};
 use crate::options::Mode;
 use crate::report::{Lack, Note, Summary, TopicSummary};
 
@@ -197,11 +199,11 @@ impl Ledger {
     /// Clients use the sink now, and the source may be an old primary that has returned. Takes ACLs and quotas out of the
     /// catalog, and for a mirror all topics that are not closed there.
     fn spare_promoted(&self, catalog: &mut Catalog, promoted: &Promoted) -> Note {
-        let Standing { security, hides_acls, .. } = std::mem::take(&mut catalog.standing);
+        let SourceFacts { security, hides_acls, .. } = std::mem::take(&mut catalog.standing);
         let omitted_acls = std::mem::take(&mut catalog.acls);
         catalog.quotas.clear();
         if self.mode != Mode::Follow {
-            catalog.standing = Standing { security, hides_acls, omitted_acls, ..Standing::default() };
+            catalog.standing = SourceFacts { security, hides_acls, omitted_acls, ..SourceFacts::default() };
             let problem = format!(
                 "they are not copied, except for denials, since topics of this source were promoted, such as {}",
                 promoted.topic

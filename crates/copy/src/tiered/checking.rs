@@ -11,7 +11,7 @@ use super::shelf::Shelf;
 use super::source::Stored;
 use crate::error::Error;
 use crate::report::Observer;
-use crate::restoring::{Survey, Verifying};
+use crate::restoring::{RestoreSurvey, Verifying};
 
 /// Objects that are read whole at a time.
 const VERIFIED_AT_ONCE: usize = 4;
@@ -24,7 +24,7 @@ pub(super) async fn read_all(
     shelf: &Shelf<impl Store>,
     topics: &[Stored],
     observer: &dyn Observer,
-    survey: &mut Survey<'_>,
+    survey: &mut RestoreSurvey<'_>,
     damage: &mut Vec<String>,
 ) -> Result<(), Error> {
     let logs = || {

@@ -27,7 +27,7 @@ use crate::model::{
 };
 use crate::options::{Restore, Selection};
 use crate::report::{Note, Observer};
-use crate::restoring::{SourceKind, Survey, new_names, old_names};
+use crate::restoring::{RestoreSurvey, SourceKind, new_names, old_names};
 use crate::salvage::Salvage;
 
 const RUN_BYTES_MAX: usize = 4 << 20;
@@ -106,7 +106,7 @@ impl<S: Store> TieredSource<S> {
         }
         let cuts_of = |stored: &Stored| stored.logs.iter().map(|log| log.cut.clone()).collect();
         let cuts = stored.iter().map(|stored| (stored.topic.name.clone(), cuts_of(stored))).collect_map();
-        let mut survey = Survey::new(cuts, restore, SourceKind::Bucket);
+        let mut survey = RestoreSurvey::new(cuts, restore, SourceKind::Bucket);
         read_all(&shelf, &stored, observer, &mut survey, &mut damage).await?;
         catalog.has_damage |= !damage.is_empty();
         if !damage.is_empty() && !selection.skips_damage {

@@ -33,7 +33,7 @@ use thiserror::Error;
 
 pub use due::Look;
 pub use repair::{Flaw, Inspection, Report, inspect};
-pub use standing::{Permit, Standing, Verdict};
+pub use standing::{BucketStanding, Permit, Verdict};
 use sweep::Sweeps;
 pub use sweep::empty_topic;
 use upload::Upload;
@@ -105,7 +105,7 @@ impl Upkeep {
 
 /// What a round has done.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Round {
+pub struct UpkeepOutcome {
     /// Of the batches that were committed.
     pub uploaded_bytes: u64,
     /// Files that were removed from the bucket.

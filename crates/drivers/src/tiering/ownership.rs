@@ -22,7 +22,7 @@ use ottla_tier::{
     Manifest, OwnerMark, PartitionPath, Schemas, Stamp, Store as _, TierError, TopicPath, unless_failed,
 };
 
-use super::{Host, Standing, UpkeepError, Verdict, manifest_stamp};
+use super::{BucketStanding, Host, UpkeepError, Verdict, manifest_stamp};
 
 /// Providers take one write a second to a name.
 pub const PERIOD_MS_MIN: i64 = 1000;
@@ -73,10 +73,10 @@ pub struct Ownership {
     renewed_ms: Option<i64>,
     /// The writes of the mark that have failed in a row.
     failures: u32,
-    /// The last check whose standing was not [`Standing::Pending`], or else the first.
+    /// The last check whose standing was not [`BucketStanding::Pending`], or else the first.
     decided_ms: Option<i64>,
     is_probed: bool,
-    standing: Standing,
+    standing: BucketStanding,
 }
 
 impl Ownership {
@@ -94,14 +94,14 @@ impl Ownership {
             failures: 0,
             decided_ms: None,
             is_probed: false,
-            standing: Standing::Pending,
+            standing: BucketStanding::Pending,
         }
     }
 
     /// The time from the end of a check to the next.
     #[must_use]
     pub fn pause_ms(&self) -> i64 {
-        if matches!(self.standing, Standing::Pending | Standing::Failed(_)) {
+        if matches!(self.standing, BucketStanding::Pending | BucketStanding::Failed(_)) {
             PERIOD_MS_MIN
         } else {
             self.period_ms
@@ -114,13 +114,13 @@ impl Ownership {
         let standing = match self.judge(host, began_ms).await {
             Ok(standing) => standing,
             // Another broker has been first, or the quorum has no leader, which is reported elsewhere.
-            Err(UpkeepError::Controller(_)) => Standing::Pending,
-            Err(error) => Standing::Failed(error.to_string()),
+            Err(UpkeepError::Controller(_)) => BucketStanding::Pending,
+            Err(error) => BucketStanding::Failed(error.to_string()),
         };
-        self.decided_ms.take_if(|_| standing != Standing::Pending);
+        self.decided_ms.take_if(|_| standing != BucketStanding::Pending);
         let is_overdue = began_ms - *self.decided_ms.get_or_insert(began_ms) > PENDING_MS_MAX;
         let standing = if is_overdue {
-            Standing::Failed("no broker renews the owner mark".to_owned())
+            BucketStanding::Failed("no broker renews the owner mark".to_owned())
         } else {
             standing
         };
@@ -140,10 +140,11 @@ impl Ownership {
         if mark.as_ref().is_some_and(is_foreign) && host.alter_owner(None).await.is_err() {
             return false;
         }
-        let standing =
-            mark.filter(is_foreign).map_or(Standing::Pending, |mark| Standing::Foreign(mark.addresses));
+        let standing = mark
+            .filter(is_foreign)
+            .map_or(BucketStanding::Pending, |mark| BucketStanding::Foreign(mark.addresses));
         self.publish(host, standing, read_ms);
-        self.standing == Standing::Pending
+        self.standing == BucketStanding::Pending
     }
 
     /// The time between two renewals of the mark.
@@ -183,7 +184,7 @@ impl Ownership {
         host.alter_owner(None).await.map_err(UpkeepError::Controller)?;
         let mut owner = host.image().bucket_owner().clone();
         let has_only_moved =
-            self.standing == Standing::Moved && mark.as_ref().is_some_and(|mark| knows(&owner, mark));
+            self.standing == BucketStanding::Moved && mark.as_ref().is_some_and(|mark| knows(&owner, mark));
         if !has_only_moved {
             owner.claims = owner.claims.max(mark.as_ref().map_or(0, |mark| mark.claims)).saturating_add(1);
             Schemas::keep(host.store(), &self.cluster_id, owner.claims).await?;
@@ -192,7 +193,7 @@ impl Ownership {
         self.write(host, owner, mark.as_ref(), host.steady_ms()).await
     }
 
-    fn publish(&mut self, host: &impl OwnerHost, standing: Standing, read_ms: i64) {
+    fn publish(&mut self, host: &impl OwnerHost, standing: BucketStanding, read_ms: i64) {
         self.standing = standing.clone();
         host.publish(Verdict {
             standing,
@@ -201,7 +202,7 @@ impl Ownership {
         });
     }
 
-    async fn judge(&mut self, host: &impl OwnerHost, now_ms: i64) -> Result<Standing, UpkeepError> {
+    async fn judge(&mut self, host: &impl OwnerHost, now_ms: i64) -> Result<BucketStanding, UpkeepError> {
         // From before the read, during which the mark may be renewed.
         let confirmed_counter = host.image().bucket_owner().confirmed_counter;
         if confirmed_counter == 0 {
@@ -220,7 +221,7 @@ impl Ownership {
             Some(mark) if !knows(owner, mark) => {
                 self.doubted_counter = owner.counter;
                 if !owner.may_adopt {
-                    return Ok(Standing::Foreign(mark.addresses.clone()));
+                    return Ok(BucketStanding::Foreign(mark.addresses.clone()));
                 }
                 if has_changed {
                     // The original runs, so `recover-quorum` has made a clone. It must not take over when the original restarts.
@@ -228,7 +229,7 @@ impl Ownership {
                 } else if is_turn {
                     self.renew(host, owner, Some(mark), now_ms).await?;
                 }
-                Ok(Standing::Pending)
+                Ok(BucketStanding::Pending)
             }
             Some(mark) if mark.counter >= confirmed_counter => {
                 let is_settled = self.is_settled(owner);
@@ -244,17 +245,19 @@ impl Ownership {
                 }
                 Ok(self.as_owner(host))
             }
-            None if confirmed_counter > 0 => Ok(Standing::Elsewhere),
+            None if confirmed_counter > 0 => Ok(BucketStanding::Elsewhere),
             None if image.feature(OTTLA_FEATURE) < BUCKET_OWNER_LEVEL => {
-                let is_known = self.standing == Standing::Unmarked || self.has_uploads(host).await?;
-                Ok(if is_known { Standing::Unmarked } else { Standing::Elsewhere })
+                let is_known = self.standing == BucketStanding::Unmarked || self.has_uploads(host).await?;
+                Ok(if is_known { BucketStanding::Unmarked } else { BucketStanding::Elsewhere })
             }
-            None if !is_turn => Ok(Standing::Pending),
-            Some(_) if !is_turn => Ok(Standing::Outdated("the owner mark is not the latest".to_owned())),
+            None if !is_turn => Ok(BucketStanding::Pending),
+            Some(_) if !is_turn => {
+                Ok(BucketStanding::Outdated("the owner mark is not the latest".to_owned()))
+            }
             // The bucket is from before the mark, a write has arrived late, or the bucket was copied to here. The manifests tell.
             _ => {
                 if let Some(flaw) = self.lost_manifest(host).await? {
-                    return Ok(Standing::Outdated(flaw.to_string()));
+                    return Ok(BucketStanding::Outdated(flaw.to_string()));
                 }
                 self.renew(host, owner, mark.as_ref(), now_ms).await?;
                 Ok(self.as_owner(host))
@@ -266,11 +269,11 @@ impl Ownership {
         owner.confirmed_counter > self.doubted_counter
     }
 
-    fn as_owner(&self, host: &impl OwnerHost) -> Standing {
+    fn as_owner(&self, host: &impl OwnerHost) -> BucketStanding {
         match host.image().bucket_owner() {
-            owner if !self.is_settled(owner) || !self.is_probed => Standing::Pending,
-            owner if host.now_ms() < owner.deletions_from_ms => Standing::Moved,
-            _ => Standing::Own,
+            owner if !self.is_settled(owner) || !self.is_probed => BucketStanding::Pending,
+            owner if host.now_ms() < owner.deletions_from_ms => BucketStanding::Moved,
+            _ => BucketStanding::Own,
         }
     }
 

@@ -9,8 +9,8 @@ use std::ops::Range;
 use ottla_partition::PartitionError;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_tier::{
-    Added, Committed, Lineage, Manifest, ObjectEntry, Stamp, Store as _, Survey, TierError, TopicDescription,
-    claim_of, unless_failed,
+    Added, Committed, Lineage, Manifest, ObjectEntry, ObjectSurvey, Stamp, Store as _, TierError,
+    TopicDescription, claim_of, unless_failed,
 };
 
 use super::round::Running;
@@ -113,7 +113,7 @@ impl<H: Host> Running<'_, H> {
         let Some(committed) = self.own_uploads(epoch).await? else {
             return Ok(self.inspect_without_uploads(repairs).await?);
         };
-        let survey = Survey::of(store, path, &committed).await?;
+        let survey = ObjectSurvey::of(store, path, &committed).await?;
         let is_claimed = claim_of(committed.stamp.revision) < self.permit.claims;
         let mut flaws = self.flaws(&survey, damage);
         let needs_manifest = is_claimed || flaws.iter().any(|flaw| flaw.is_repairable);
@@ -173,7 +173,7 @@ impl<H: Host> Running<'_, H> {
         Ok(Report { other_files, ..Report::default() })
     }
 
-    fn flaws(&self, survey: &Survey, damage: &Damage) -> Vec<Flaw> {
+    fn flaws(&self, survey: &ObjectSurvey, damage: &Damage) -> Vec<Flaw> {
         let of_index = |flaw: &TierError| {
             let offset = flaw.file().and_then(ottla_tier::start_of_file).or(Some(self.view.tier.log_start));
             Flaw { text: flaw.to_string(), is_repairable: true, offset }
@@ -195,7 +195,7 @@ impl<H: Host> Running<'_, H> {
         flaws
     }
 
-    fn flaw_of(&self, entry: &ObjectEntry, survey: &Survey, damage: &Damage) -> Option<String> {
+    fn flaw_of(&self, entry: &ObjectEntry, survey: &ObjectSurvey, damage: &Damage) -> Option<String> {
         let name = self.job.path.object(entry);
         if entry.is_placeholder() {
             Some("no sound object has them".to_owned())
@@ -219,7 +219,7 @@ impl<H: Host> Running<'_, H> {
         &mut self,
         epoch: LeaderEpoch,
         committed: &Committed,
-        survey: &Survey,
+        survey: &ObjectSurvey,
         damage: &Damage,
     ) -> Result<(), UpkeepError> {
         let mut objects = Vec::new();

@@ -10,7 +10,7 @@ use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_tier::{Added, Ending, Manifest, OwnerMark, Stamp, TierError, first_revision, unless_failed};
 
-use super::{Host, Job, Permit, Round, Upkeep, UpkeepError, due, manifest_stamp};
+use super::{Host, Job, Permit, Upkeep, UpkeepError, UpkeepOutcome, due, manifest_stamp};
 
 /// A release reads objects up to this size, so that a backlog frees the disk in steps and does not hold up uploads. A leader releases
 /// twice in a round, which keeps up with the largest segments.
@@ -25,7 +25,7 @@ pub(super) struct Running<'a, H> {
     pub(super) permit: Permit,
     /// Taken anew after each change.
     pub(super) view: TierView,
-    pub(super) done: Round,
+    pub(super) done: UpkeepOutcome,
     /// The last one that this round has read or written.
     manifest: Option<Arc<Manifest>>,
 }
@@ -35,8 +35,8 @@ impl Upkeep {
     ///
     /// # Errors
     /// The bucket, the controller or the log has failed, or the leadership has ended.
-    pub async fn round(&mut self, host: &impl Host, job: &Job) -> Result<Round, UpkeepError> {
-        let Some(mut running) = self.begin(host, job).await? else { return Ok(Round::default()) };
+    pub async fn round(&mut self, host: &impl Host, job: &Job) -> Result<UpkeepOutcome, UpkeepError> {
+        let Some(mut running) = self.begin(host, job).await? else { return Ok(UpkeepOutcome::default()) };
         let led = match running.view.led {
             Some(epoch) => {
                 if running.permit.may_write {
@@ -66,7 +66,7 @@ impl Upkeep {
     ) -> Result<Option<Running<'a, H>>, PartitionError> {
         let Some(view) = view(host, job).await? else { return Ok(None) };
         self.upload.take_if(|upload| !upload.goes_on(&view));
-        let (permit, done) = (host.permit(), Round::default());
+        let (permit, done) = (host.permit(), UpkeepOutcome::default());
         Ok(Some(Running { upkeep: self, host, job, permit, view, done, manifest: None }))
     }
 }

@@ -7,7 +7,7 @@ const CONSEQUENCE: &str =
     "This broker uploads nothing, deletes nothing in the bucket, and keeps all segments on its disks";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum BucketStanding {
     /// Nothing is wrong, but the cluster has yet to show that it is the only one that renews the owner mark.
     #[default]
     Pending,
@@ -25,7 +25,7 @@ pub enum Standing {
     Failed(String),
 }
 
-impl Standing {
+impl BucketStanding {
     /// What to tell the operator; `None` if nothing is wrong.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
@@ -55,7 +55,7 @@ impl Standing {
 /// The result of one read of the owner mark.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
-    pub standing: Standing,
+    pub standing: BucketStanding,
     /// The number of the last claim.
     pub claims: i64,
     /// When the read is too old to act on, by the monotonic clock.
@@ -66,9 +66,12 @@ impl Verdict {
     #[must_use]
     pub fn permit(&self, steady_ms: i64) -> Permit {
         let may_write = steady_ms < self.until_ms
-            && matches!(self.standing, Standing::Unmarked | Standing::Own | Standing::Moved);
+            && matches!(
+                self.standing,
+                BucketStanding::Unmarked | BucketStanding::Own | BucketStanding::Moved
+            );
         let (may_delete, is_marked) =
-            (may_write && self.standing != Standing::Moved, self.standing != Standing::Unmarked);
+            (may_write && self.standing != BucketStanding::Moved, self.standing != BucketStanding::Unmarked);
         Permit { may_write, may_delete, is_marked, claims: self.claims }
     }
 }

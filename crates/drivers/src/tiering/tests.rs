@@ -174,7 +174,7 @@ impl Leader {
             warnings: Mutex::default(),
             value: b"v",
             nonce: Mutex::new(7),
-            verdict: Verdict { standing: Standing::Unmarked, claims: 0, until_ms: i64::MAX }.into(),
+            verdict: Verdict { standing: BucketStanding::Unmarked, claims: 0, until_ms: i64::MAX }.into(),
             image: Mutex::default(),
             steady_ms: 0,
         };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Script, WALL_MS};
-use crate::Survey;
+use crate::IdleSurvey;
 
 fn run(script: &mut Script, events: &str) -> Vec<String> {
     events.split("; ").flat_map(|event| script.run(event)).collect()
@@ -16,8 +16,8 @@ fn started(events: &str) -> Script {
     script
 }
 
-fn survey(script: &Script) -> Survey {
-    let mut survey = Survey { partitions: Some(BTreeMap::new()), ..Survey::default() };
+fn survey(script: &Script) -> IdleSurvey {
+    let mut survey = IdleSurvey { partitions: Some(BTreeMap::new()), ..IdleSurvey::default() };
     let mut last = script.shard.survey(None, script.now().wall_ms, &mut survey);
     while let Some(id) = last {
         last = script.shard.survey(Some(&id), script.now().wall_ms, &mut survey);
@@ -74,7 +74,7 @@ fn a_group_with_members_keeps_the_usable_offsets_of_a_topic_that_it_has_left() {
     ] {
         let mut script = started(joining);
         run(&mut script, "at 1000");
-        let Survey { idle_groups, partitions } = survey(&script);
+        let IdleSurvey { idle_groups, partitions } = survey(&script);
         assert_eq!((idle_groups, partitions), (vec![], Some([("u".into(), [0].into())].into())));
         assert_eq!(run(&mut script, "evict 0; expire logs=t-0:6..9,u-0:0..9"), [""; 0]);
         assert_eq!(run(&mut script, "expire logs=t-0:6..9,u-0:6..9"), ["store g u-0 gone"]);

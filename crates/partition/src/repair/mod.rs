@@ -86,13 +86,13 @@ struct Copying {
     /// Whether some of the current part came from a replica whose compaction is not compatible with this one's.
     is_incompatible: bool,
     /// `None` between two rounds.
-    round: Option<Round>,
+    round: Option<RepairRound>,
     has_paused: bool,
 }
 
 /// In a round, each of the other replicas is asked for as long as it can help.
 #[derive(Debug)]
-struct Round {
+struct RepairRound {
     /// The replicas that are left. The last one is being asked.
     replicas: Vec<BrokerId>,
     began_at: Offset,
@@ -240,7 +240,8 @@ impl Copying {
         own: CompactionReport,
     ) -> Result<(), PartitionError> {
         let Some(mut round) = self.round.take() else {
-            self.round = Some(Round { replicas: others.to_vec(), began_at: self.next, lacking: Vec::new() });
+            self.round =
+                Some(RepairRound { replicas: others.to_vec(), began_at: self.next, lacking: Vec::new() });
             self.end_parts(may_resize);
             return Ok(());
         };

@@ -1,6 +1,6 @@
 //! Records of other registries that the recordings do not have.
 
-use ottla_registry::{Survey, Unreadable, Unserved};
+use ottla_registry::{Unreadable, Unserved, UnservedSurvey};
 use ottla_schema::wire::SchemaId;
 use serde_json::json;
 
@@ -177,7 +177,7 @@ fn names_and_defaults_that_another_registry_allowed_are_found_decoded_and_kept()
 
 #[test]
 fn a_survey_names_what_is_not_served_unless_it_was_deleted() {
-    let mut survey = Survey::default();
+    let mut survey = UnservedSurvey::default();
     let encrypted = r#"{"id":1,"schema":"{}","ruleSet":{"encodingRules":[{"type":"ENCRYPT_PAYLOAD"}]}}"#;
     for (key, value) in [
         (r#"{"keytype":"ASSOC"}"#, Some("{}")),

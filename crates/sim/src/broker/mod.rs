@@ -34,7 +34,7 @@ use std::sync::Arc;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::links::{BrokerLinks, LinkFault};
 use ottla_cluster::machine;
-use ottla_cluster::replica::{Durability, Proposal, Standing, StandingDetector};
+use ottla_cluster::replica::{BrokerStanding, Durability, Proposal, StandingDetector};
 use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::transactions::TransactionShard;
 use ottla_drivers::outcomes::Outcomes;
@@ -192,7 +192,7 @@ pub(crate) struct Process {
     controls: BTreeMap<Correlation, PendingControl>,
     detector: StandingDetector,
     /// The standing that the partitions have been given.
-    standing: Standing,
+    standing: BrokerStanding,
     /// Requests with lower numbers were sent before the last stall.
     resumed: Correlation,
     feed: Correlation,
@@ -365,7 +365,7 @@ impl Broker {
             is_replaced: false,
             controls: BTreeMap::new(),
             detector: StandingDetector::new(self.id, SESSION_MS),
-            standing: Standing::Trusted,
+            standing: BrokerStanding::Trusted,
             resumed: 0,
             feed: 0,
             feed_attempts: 0,

@@ -2,7 +2,7 @@
 //! responses also tell a broker that has lost contact with the controller whether it was replaced.
 
 use ottla_cluster::links::{LinkFault, Traffic};
-use ottla_cluster::replica::Standing;
+use ottla_cluster::replica::BrokerStanding;
 use ottla_protocol::ids::BrokerId;
 
 use super::{PendingControl, Process};
@@ -56,12 +56,12 @@ impl Process {
         if *standing != self.standing {
             env.trace.tell(|| format!("broker {} is {standing:?}", self.id));
             env.trace.count(match standing {
-                Standing::Trusted => "brokers trusted again",
-                Standing::Isolated { .. } => "brokers isolated",
-                Standing::Replaced => "brokers replaced",
+                BrokerStanding::Trusted => "brokers trusted again",
+                BrokerStanding::Isolated { .. } => "brokers isolated",
+                BrokerStanding::Replaced => "brokers replaced",
             });
             self.standing = standing.clone();
-        } else if *standing == Standing::Trusted {
+        } else if *standing == BrokerStanding::Trusted {
             return;
         }
         self.partitions.values().for_each(|partition| partition.set_standing(standing));

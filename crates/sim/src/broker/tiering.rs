@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_cluster::image::PartitionTier;
 use ottla_cluster::tiering::TierSettings;
 use ottla_drivers::tiering::ownership::Ownership;
-use ottla_drivers::tiering::{Job, Round, Upkeep, UpkeepError, manifest_stamp};
+use ottla_drivers::tiering::{Job, Upkeep, UpkeepError, UpkeepOutcome, manifest_stamp};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::ids::Offset;
 use ottla_tier::{Manifest, PartitionPath, Run, TopicDescription, TopicPath, read_batches};
@@ -61,7 +61,7 @@ pub(super) enum Recipient {
 /// What a future has done.
 pub(super) enum Finished {
     Check(Box<Ownership>),
-    Round(Arc<Job>, Box<Upkeep>, Result<Round, UpkeepError>),
+    Round(Arc<Job>, Box<Upkeep>, Result<UpkeepOutcome, UpkeepError>),
     Read {
         recipient: Recipient,
         from: Offset,

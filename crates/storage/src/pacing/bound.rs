@@ -28,14 +28,14 @@ pub(super) struct Bound {
     /// The latency of an urgent write on the unloaded device.
     base: Option<Duration>,
     tight_until: Duration,
-    round: Round,
+    round: Measurements,
     /// Whether the pieces of the last round have queued in the device.
     is_queueing: bool,
 }
 
 /// The measurements since the last decision.
 #[derive(Debug, Default)]
-struct Round {
+struct Measurements {
     busy: Duration,
     pieces: u32,
     latencies: Duration,
@@ -49,7 +49,7 @@ impl Default for Bound {
             bytes: 1 << 20,
             base: None,
             tight_until: Duration::ZERO,
-            round: Round::default(),
+            round: Measurements::default(),
             is_queueing: false,
         }
     }
@@ -117,7 +117,8 @@ impl Bound {
         if self.round.busy < 2 * target {
             return;
         }
-        let Round { pieces, latencies, slowest_urgent, peak_bytes, .. } = std::mem::take(&mut self.round);
+        let Measurements { pieces, latencies, slowest_urgent, peak_bytes, .. } =
+            std::mem::take(&mut self.round);
         self.is_queueing = latencies / pieces >= (base + target) / 2;
         // A device with several queues may serve urgent writes quickly although pieces take long.
         let latency = (latencies / pieces).min(slowest_urgent.unwrap_or(Duration::MAX));

@@ -56,7 +56,7 @@ impl Break {
 }
 
 /// A topic compared with a table's position.
-pub(crate) struct Survey {
+pub(crate) struct ContinuitySurvey {
     /// Where to continue. It has an entry for each partition in `bounds`.
     pub position: Position,
     /// The partitions that could be checked.
@@ -81,7 +81,7 @@ pub(crate) fn check_complete(topic: &SourceTopic) -> Result<(), TableError> {
     })
 }
 
-impl Survey {
+impl ContinuitySurvey {
     /// `bounds` must be newer than `state`. Unless `is_thorough`, partitions without new offsets are not read.
     pub async fn take(
         source: &Source,
@@ -89,10 +89,10 @@ impl Survey {
         state: &State,
         bounds: BTreeMap<i32, Result<Bounds, Error>>,
         is_thorough: bool,
-    ) -> Survey {
+    ) -> ContinuitySurvey {
         let position = state.position.clone().unwrap_or_else(|| initial_position(topic));
         let is_same = is_same_topic(&position, topic);
-        let mut survey = Survey { position, bounds: BTreeMap::new(), error: None, broken: None };
+        let mut survey = ContinuitySurvey { position, bounds: BTreeMap::new(), error: None, broken: None };
         let (mut unconfirmed, mut gaps) = (BTreeMap::new(), BTreeMap::new());
         for (index, bounds) in bounds {
             let log = topic.log(index);

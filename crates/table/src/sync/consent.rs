@@ -7,7 +7,7 @@ use ottla_protocol::text::counted;
 use super::Shared;
 use crate::catalog::TableError;
 use crate::commit::Table;
-use crate::continuity::{Break, BreakKind, Survey};
+use crate::continuity::{Break, BreakKind, ContinuitySurvey};
 use crate::position::{Position, Successor};
 use crate::source::{Bounds, SourceTopic};
 use crate::verify::comparison::Comparison;
@@ -22,7 +22,7 @@ pub(super) async fn position_after(
     shared: &Shared,
     topic: &SourceTopic,
     table: &Table,
-    survey: Survey,
+    survey: ContinuitySurvey,
     broken: &Break,
     refusal: &mut Refusal,
 ) -> Result<Position, TableError> {
@@ -34,7 +34,7 @@ pub(super) async fn position_after(
     if let Some((_, error)) = refusal.as_ref().filter(|(id, _)| *id == broken.id) {
         return Err(error.clone());
     }
-    let Survey { mut position, bounds, error, .. } = survey;
+    let ContinuitySurvey { mut position, bounds, error, .. } = survey;
     if broken.kind == BreakKind::Gap {
         broken.partitions.iter().for_each(|index| position.skip_gap(*index, bounds[index].start));
         return Ok(position);

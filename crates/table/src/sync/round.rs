@@ -23,7 +23,7 @@ const COMMIT_FILES: usize = 256;
 const COMMIT_DELETES: u64 = 4 << 20;
 
 /// A commit that is being prepared. Its position always covers exactly the rows of its files.
-pub(super) struct Round {
+pub(super) struct PendingCommit {
     pub append: Append,
     /// It becomes part of `append` with the first turn that succeeds.
     pub remembered: Remembered,
@@ -46,9 +46,9 @@ pub(super) struct Round {
     pub reshaped: Option<Columns>,
 }
 
-impl Round {
-    pub fn new(table: &Table, position: Position, remaining: VecDeque<(i32, i64)>) -> Round {
-        Round {
+impl PendingCommit {
+    pub fn new(table: &Table, position: Position, remaining: VecDeque<(i32, i64)>) -> PendingCommit {
+        PendingCommit {
             append: Append { base: table.state(), files: Vec::new(), position, columns: None },
             remembered: Remembered::of(&table.state),
             rows: 0,

@@ -13,7 +13,7 @@ use super::budget::Slot;
 use super::fit::{Fit, check_rounding};
 use super::remembered::Remembered;
 use super::replaced::ReplacedRows;
-use super::round::{FETCH_BYTES, Round};
+use super::round::{FETCH_BYTES, PendingCommit};
 use crate::catalog::TableError;
 use crate::commit::{StagedFile, Table};
 use crate::data::{DataError, Identity, Writer};
@@ -69,7 +69,7 @@ impl<'a> Turn<'a> {
         topic: &'a SourceTopic,
         table: &'a Table,
         writer: &'a mut Writer,
-        round: &Round,
+        round: &PendingCommit,
         has_backlog: bool,
     ) -> Turn<'a> {
         let large = if has_backlog { timeout(TURN_MAX, shared.large.acquire()).await.ok() } else { None };
@@ -280,7 +280,7 @@ impl<'a> Turn<'a> {
         mut self,
         table: &Table,
         mut upserter: Option<&mut Upserter>,
-        round: &mut Round,
+        round: &mut PendingCommit,
     ) -> Result<(), TableError> {
         self.failure.take().map_or(Ok(()), Err)?;
         self.check_fit()?;

@@ -10,14 +10,14 @@ use ottla_protocol::text::counted;
 use tokio::time::Instant;
 
 use super::remembered::MethodChoice;
-use super::round::{FETCH_BYTES, Round};
+use super::round::{FETCH_BYTES, PendingCommit};
 use super::task::pause_on_panic;
 use super::tombstones::IDLE_COMMIT_MS;
 use super::upserting::{Upserting, readable_ms};
 use super::{EventKind, Shared, consent};
 use crate::catalog::TableError;
 use crate::commit::{Opening, Outcome, State, Table};
-use crate::continuity::{Survey, check_complete, is_same_topic};
+use crate::continuity::{ContinuitySurvey, check_complete, is_same_topic};
 use crate::maintenance::Retyping;
 use crate::position::{Position, UpsertNotes};
 use crate::source::{Bounds, SourceTopic};
@@ -48,7 +48,7 @@ pub(super) struct TableWriter {
     is_checked: bool,
     /// A commit that has failed or whose outcome is unknown. It is repeated with the same data files, so
     /// that a lasting failure does not fill the store.
-    pending: Option<Round>,
+    pending: Option<PendingCommit>,
     /// A rewrite of all files that is due, or has failed.
     retyping: Option<Box<Retyping>>,
     /// The last snapshot that was found to need no such rewrite.
@@ -181,7 +181,7 @@ impl TableWriter {
         let state = self.table().state();
         let source = &shared.tables.source;
         let bounds = source.bounds(&topic.metadata).await;
-        let survey = Survey::take(source, &topic, &state, bounds, !self.is_checked).boxed();
+        let survey = ContinuitySurvey::take(source, &topic, &state, bounds, !self.is_checked).boxed();
         let mut survey = shared.small.run(FETCH_BYTES, survey).await;
         if let Some(broken) = survey.broken.take() {
             if self.is_checked {
@@ -193,13 +193,13 @@ impl TableWriter {
             let position =
                 consent::position_after(&shared, &topic, &table, survey, &broken, refusal).boxed().await?;
             shared.note(name, format!("accepted {}: {}", broken.id, broken.problem));
-            let round = Round::new(self.table(), position, VecDeque::new());
+            let round = PendingCommit::new(self.table(), position, VecDeque::new());
             return Ok(Step { has_more: true, ..self.commit(name, round).await? });
         }
         self.is_checked |= survey.error.is_none();
 
         let unread = self.unread(&topic, &survey);
-        let mut round = Round::new(self.table(), survey.position, unread);
+        let mut round = PendingCommit::new(self.table(), survey.position, unread);
         round.error = survey.error;
         round.remembered = self.method.choose(&shared.decoding, &state)?;
         if round.remaining.is_empty() && round.error.is_none() {
@@ -268,7 +268,7 @@ impl TableWriter {
     async fn read_changes(
         &mut self,
         topic: &SourceTopic,
-        round: &mut Round,
+        round: &mut PendingCommit,
         bounds: &BTreeMap<i32, Bounds>,
         surveyed_ms: i64,
     ) -> Result<(), TableError> {
@@ -372,7 +372,7 @@ impl TableWriter {
     }
 
     /// The partitions to read, each with the offset at which to stop.
-    fn unread(&mut self, topic: &SourceTopic, survey: &Survey) -> VecDeque<(i32, i64)> {
+    fn unread(&mut self, topic: &SourceTopic, survey: &ContinuitySurvey) -> VecDeque<(i32, i64)> {
         // An upsert table must not read one partition up to a later time than the others.
         if self.upserting.is_some() && survey.bounds.keys().any(|index| !self.ends.contains_key(index)) {
             for (index, end) in &mut self.ends {
@@ -403,7 +403,7 @@ impl TableWriter {
         unread
     }
 
-    async fn commit(&mut self, topic: &str, round: Round) -> Result<Step, TableError> {
+    async fn commit(&mut self, topic: &str, round: PendingCommit) -> Result<Step, TableError> {
         let outcome = self.table().commit(&round.append).boxed().await;
         let has_more = match outcome {
             Ok(Outcome::Committed) => {
@@ -425,8 +425,8 @@ impl TableWriter {
         Ok(Step { has_advanced: true, has_more, error: round.error })
     }
 
-    fn count(&mut self, topic: &str, round: &Round) {
-        let Round { rows, bad_rows, .. } = *round;
+    fn count(&mut self, topic: &str, round: &PendingCommit) {
+        let PendingCommit { rows, bad_rows, .. } = *round;
         if let Some(first) = round.first_bad_row.as_ref().filter(|_| self.bad_rows == 0) {
             self.shared.note(
                 topic,
@@ -452,7 +452,7 @@ impl TableWriter {
     }
 
     /// Prints the warnings that a commit has caused, each once in a run.
-    fn warn(&mut self, topic: &str, round: &Round) {
+    fn warn(&mut self, topic: &str, round: &PendingCommit) {
         let (before, state) = (warnings::of(&round.append.base), self.table().state());
         if let Some(note) = self.method.committed(&round.remembered, &state) {
             self.shared.note(topic, note);

@@ -15,7 +15,7 @@ pub use self::comparison::Counts;
 use self::current::CurrentRows;
 use crate::catalog::TableError;
 use crate::commit::Table;
-use crate::continuity::{BreakKind, Survey, check_complete};
+use crate::continuity::{BreakKind, ContinuitySurvey, check_complete};
 use crate::decoding::Decoding;
 use crate::source::SourceTopic;
 use crate::tables::Tables;
@@ -85,7 +85,7 @@ async fn compare(
         remedy: "create it with `ottla table sync`".to_owned(),
     })?;
     let bounds = tables.source.bounds(&topic.metadata).await;
-    let survey = Survey::take(&tables.source, topic, &table.state(), bounds, true).await;
+    let survey = ContinuitySurvey::take(&tables.source, topic, &table.state(), bounds, true).await;
     let (source, position, bounds) = (&tables.source, &survey.position, &survey.bounds);
     let compared = if !table.state.is_upsert {
         let mut comparison = Comparison::new(source, decoding, topic, &table, position);

@@ -10,7 +10,7 @@ use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_coordination::share::deliveries::{Acquired, Deliveries, Wanted};
 use ottla_broker_coordination::share::sessions::{
-    OPENING_EPOCH, PartitionId, Round, SessionRequest, Watched,
+    OPENING_EPOCH, PartitionId, SessionRequest, SessionStep, Watched,
 };
 use ottla_broker_replicas::partitions::reading::ReadPass;
 use ottla_cluster::share::settings::ShareSettings;
@@ -46,7 +46,7 @@ struct ShareFetch {
     requester: Requester,
     /// `None` if no quota applies.
     meter: Option<Arc<Meter>>,
-    session: Round,
+    session: SessionStep,
     epoch: i32,
     settings: Arc<ShareSettings>,
     records_max: i64,

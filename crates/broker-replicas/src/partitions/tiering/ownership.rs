@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_cluster::image::MetadataImage;
 use ottla_drivers::tiering::ownership::{OwnerHost, Ownership};
-use ottla_drivers::tiering::{Host as _, Standing, Verdict};
+use ottla_drivers::tiering::{BucketStanding, Host as _, Verdict};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::records::BucketOwnerRecord;
 use tokio::sync::Mutex;
@@ -114,7 +114,7 @@ impl OwnerHost for BrokerHost {
             Some(why) if is_news => {
                 tracing::error!(bucket = %store.place(), why, "tiered storage is restricted")
             }
-            None if is_news && verdict.standing == Standing::Own => {
+            None if is_news && verdict.standing == BucketStanding::Own => {
                 tracing::info!(bucket = %store.place(), "the bucket of tiered storage is this cluster's own");
             }
             _ => {}

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::metrics::tiering::Backlog;
 use ottla_cluster::replica::Following;
-use ottla_drivers::tiering::{Host as _, Job, Look, Permit, Round, Upkeep, UpkeepError};
+use ottla_drivers::tiering::{Host as _, Job, Look, Permit, Upkeep, UpkeepError, UpkeepOutcome};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
@@ -28,7 +28,7 @@ use crate::partitions::maintenance;
 const LINES_MAX: u32 = 10;
 const LANES: usize = 4;
 
-type Ended = Result<(Id, (Upkeep, Result<Round, UpkeepError>)), JoinError>;
+type Ended = Result<(Id, (Upkeep, Result<UpkeepOutcome, UpkeepError>)), JoinError>;
 
 /// A round does all that one of an earlier lane does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,7 +148,7 @@ struct Scheduler {
     slots: BTreeMap<Key, Slot>,
     /// By lane.
     queues: [Queue; LANES],
-    rounds: JoinSet<(Upkeep, Result<Round, UpkeepError>)>,
+    rounds: JoinSet<(Upkeep, Result<UpkeepOutcome, UpkeepError>)>,
     running: HashMap<Id, (Key, Lane)>,
     retries: BTreeSet<(Instant, Key)>,
     has_start_moved: bool,
@@ -371,7 +371,13 @@ impl Scheduler {
         self.look(key, may_wait);
     }
 
-    fn note_success(&mut self, slot: &mut Slot, partition: &Arc<Partition>, lane: Lane, round: &Round) {
+    fn note_success(
+        &mut self,
+        slot: &mut Slot,
+        partition: &Arc<Partition>,
+        lane: Lane,
+        round: &UpkeepOutcome,
+    ) {
         if round.has_moved_start {
             tracing::info!(partition = %partition.key(), "the start of a tiered log has advanced");
             self.has_start_moved = true;

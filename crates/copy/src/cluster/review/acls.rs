@@ -8,7 +8,7 @@ use ottla_client_sdk::{Acl, Operation, Permission, ResourceType};
 use super::security::is_administrative;
 use super::{AclPolicy, Review, TargetState};
 use crate::cluster::access::fingerprint;
-use crate::model::Standing;
+use crate::model::SourceFacts;
 use crate::report::Note;
 
 const PROMOTED: &str = "clients of promoted topics may rely on the present ACLs: delete those topics after a drill, or \
@@ -20,7 +20,7 @@ const KEPT: &str =
 const ADMINISTRATOR: &str =
     "make the change with `ottla acl` if the target's administrators and nodes can do without it";
 
-pub(super) fn plan(source: &Standing, target: &TargetState, policy: AclPolicy, review: &mut Review) {
+pub(super) fn plan(source: &SourceFacts, target: &TargetState, policy: AclPolicy, review: &mut Review) {
     let (Some(of_source), Some(present)) = (&source.acls, &target.acls) else { return };
     let own = present.iter().filter(|acl| acl.permission == Permission::Allow && is_administrative(acl));
     review.own_acls = &own.map(fingerprint).collect::<BTreeSet<_>>() - &target.copied_acls;
@@ -144,7 +144,7 @@ fn may_serve_moved_clients(acl: &Acl, target: &TargetState) -> bool {
 /// Gives each of `topics` the denials that applied to it and that it would lose, because the source's ACLs are
 /// omitted or the topic is renamed. They name only that topic, since the target may have others.
 pub(super) fn add_omitted_denials(
-    source: &Standing,
+    source: &SourceFacts,
     target: &TargetState,
     topics: &BTreeSet<String>,
     review: &mut Review,

@@ -8,7 +8,7 @@ use ottla_client_sdk::{Acl, ConfigEntry, Operation, Permission, Resource, Resour
 use super::acls::{covered, note};
 use super::{Review, TargetState};
 use crate::cluster::access::{fingerprint, note_of_no_authorizer};
-use crate::model::{AccessSettings, Security, Standing};
+use crate::model::{AccessSettings, Security, SourceFacts};
 use crate::report::Note;
 
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
@@ -50,7 +50,7 @@ pub(super) fn missing_users(of_source: &[String], target: &TargetState) -> Vec<N
 
 pub(super) fn compare(
     security: &Security,
-    source: &Standing,
+    source: &SourceFacts,
     target: &TargetState,
     review: &Review,
 ) -> Vec<Note> {

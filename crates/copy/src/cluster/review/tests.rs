@@ -4,7 +4,7 @@ use ottla_client_sdk::{ConfigEntry, Operation, ResourceType};
 
 use super::*;
 use crate::cluster::access::fingerprint;
-use crate::model::{Security, Standing};
+use crate::model::{Security, SourceFacts};
 
 fn allow(principal: &str, topic: &str) -> Acl {
     Acl::allow(principal, Operation::Read, ResourceType::Topic, topic)
@@ -47,7 +47,7 @@ fn check(
     policy: AclPolicy,
 ) -> Review {
     let prints = source.iter().map(fingerprint).collect();
-    let standing = Standing { acls: Some(prints), users: Some(Vec::new()), ..Standing::default() };
+    let standing = SourceFacts { acls: Some(prints), users: Some(Vec::new()), ..SourceFacts::default() };
     let mut review = Review { wanted: source.to_vec(), ..Review::default() };
     acls::plan(&standing, target, policy, &mut review);
     users::plan(&[], target, policy, &mut review);
@@ -195,7 +195,7 @@ fn additional_denials_and_group_permissions_are_reported_if_they_affect_the_copy
 fn backup(acls: &[Acl], settings: Option<AccessSettings>) -> Catalog {
     let security = Some(Security { has_authorizer: true, settings });
     Catalog {
-        standing: Standing { security, omitted_acls: acls.to_vec(), ..Standing::default() },
+        standing: SourceFacts { security, omitted_acls: acls.to_vec(), ..SourceFacts::default() },
         ..Catalog::default()
     }
 }

@@ -16,7 +16,7 @@ use super::lane::{Lane, Side};
 use super::records::lag;
 use super::{Mirror, POLL_INTERVAL, Tick};
 use crate::error::Error;
-use crate::model::{ByPartition, Round, Topic, now_ms};
+use crate::model::{ByPartition, MirrorRound, Topic, now_ms};
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 const REST_MAX: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ struct Rounds<'a> {
     mirror: &'a Mirror<'a>,
     groups: Groups,
     /// The last round that the standby has got, and when.
-    kept: Option<(Round, Instant)>,
+    kept: Option<(MirrorRound, Instant)>,
 }
 
 impl Rounds<'_> {
@@ -101,12 +101,12 @@ impl Rounds<'_> {
         let interval = KEEPING_INTERVAL.max(KEEPING_INTERVAL_EACH * all().count() as u32);
         // When producers have stopped, a promotion may follow at once.
         let is_due =
-            |(kept, at): &(Round, Instant)| at.elapsed() >= interval || is_quiet && kept.ends != ends;
+            |(kept, at): &(MirrorRound, Instant)| at.elapsed() >= interval || is_quiet && kept.ends != ends;
         if !ends.is_empty()
             && self.kept.as_ref().is_none_or(is_due)
             && all().all(|(lane, _)| !lane.is_stopped.get())
         {
-            let round = Round { time_ms, ends, source_rounds };
+            let round = MirrorRound { time_ms, ends, source_rounds };
             mirror.link.notes.tell(mirror.standby.keep_round(&round).await?);
             self.kept = Some((round, Instant::now()));
         }

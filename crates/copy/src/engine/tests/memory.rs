@@ -19,7 +19,7 @@ use crate::decisions::Decisions;
 use crate::ends::{Held, Sink, Source};
 use crate::error::Error;
 use crate::model::{
-    Bounds, ByPartition, Catalog, Cut, Partition, Position, Round, Run, Setting, Tenure, Topic,
+    Bounds, ByPartition, Catalog, Cut, MirrorRound, Partition, Position, Run, Setting, Tenure, Topic,
 };
 use crate::options::{Following, Mode, Options, Selection};
 use crate::report::{Note, Observer, Progress, Summary};
@@ -140,7 +140,7 @@ pub(crate) struct Stored {
     pub epochs: BTreeMap<String, i32>,
     pub positions: BTreeMap<(String, String, i32), i64>,
     pub committed_count: usize,
-    pub round: Option<Round>,
+    pub round: Option<MirrorRound>,
     pub seen_ms: i64,
     pub is_promoted: bool,
     pub missed_tombstones: BTreeSet<String>,
@@ -240,7 +240,7 @@ impl<const IS_CONTINUED: bool> Sink for MemorySink<'_, IS_CONTINUED> {
         self.stored.borrow().round.as_ref().map(|round| round.time_ms)
     }
 
-    async fn keep_round(&self, round: &Round) -> Result<Vec<Note>, Error> {
+    async fn keep_round(&self, round: &MirrorRound) -> Result<Vec<Note>, Error> {
         self.change(|stored| stored.round = Some(round.clone())).map(|()| Vec::new())
     }
 

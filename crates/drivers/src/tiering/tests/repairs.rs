@@ -12,7 +12,7 @@ impl Leader {
         leader
     }
 
-    fn round(&self) -> Result<Round, UpkeepError> {
+    fn round(&self) -> Result<UpkeepOutcome, UpkeepError> {
         at_once(Upkeep::default().round(self, &self.job))
     }
 

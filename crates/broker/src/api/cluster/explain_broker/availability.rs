@@ -6,7 +6,7 @@ use ottla_broker_node::config::effective;
 use ottla_broker_records::api::state::State;
 use ottla_cluster::image::{MetadataImage, PartitionImage};
 use ottla_cluster::links::BrokenLink;
-use ottla_cluster::replica::{Leadership, Standing};
+use ottla_cluster::replica::{BrokerStanding, Leadership};
 use ottla_protocol::generated::explain_broker::{
     ExplainedAvailability, ExplainedBlockedPartition, ExplainedBlockedWrites, ExplainedLink,
 };
@@ -83,7 +83,8 @@ fn blocked_writes(
         let look_up =
             || image.min_insync(effective::topic(&state.config, image, &topic.name).min_insync_replicas);
         for (index, partition) in topic.partitions() {
-            let may_refuse = partition.isr.len() < partition.replicas.len() || standing != Standing::Trusted;
+            let may_refuse =
+                partition.isr.len() < partition.replicas.len() || standing != BrokerStanding::Trusted;
             if partition.leader.0 == state.config.node_id && may_refuse {
                 let min_isr = configured.get_or_insert_with(look_up).of(partition);
                 if let Some(reason) = refusal(partition, min_isr, &standing) {
@@ -96,9 +97,9 @@ fn blocked_writes(
 }
 
 /// Why a partition refuses `acks=all`, given its topic's `min.insync.replicas`.
-fn refusal(partition: &PartitionImage, min_isr: usize, standing: &Standing) -> Option<&'static str> {
+fn refusal(partition: &PartitionImage, min_isr: usize, standing: &BrokerStanding) -> Option<&'static str> {
     if standing.affects(partition.isr.iter().chain(&partition.eligible)) {
-        Some(if *standing == Standing::Replaced {
+        Some(if *standing == BrokerStanding::Replaced {
             "it is cut off from the controller and was replaced, so it refuses all other writes too"
         } else {
             "it reaches neither a controller nor a majority of the brokers, and cannot tell whether they are down or have replaced it, \
@@ -142,15 +143,15 @@ mod tests {
         ];
         records.iter().for_each(|record| image.apply(record, &mut MetadataDelta::default()).unwrap());
         let alone = PartitionImage::clone(image.partition(topic_id, 0).unwrap());
-        assert!(refusal(&alone, 1, &Standing::Replaced).unwrap().contains("cut off"));
-        let isolated = Standing::Isolated { unreachable: [BrokerId(1)].into() };
+        assert!(refusal(&alone, 1, &BrokerStanding::Replaced).unwrap().contains("cut off"));
+        let isolated = BrokerStanding::Isolated { unreachable: [BrokerId(1)].into() };
         assert!(refusal(&alone, 1, &isolated).unwrap().contains("cannot tell"));
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let reason = |min_isr, degraded: &[i32], eligible: &[i32]| {
             refusal(
                 &PartitionImage { degraded: ids(degraded), eligible: ids(eligible), ..alone.clone() },
                 min_isr,
-                &Standing::Trusted,
+                &BrokerStanding::Trusted,
             )
         };
         assert_eq!(reason(1, &[], &[]), None);
