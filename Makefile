@@ -224,7 +224,4 @@ lints: tools
 	$(TIMED) "lints" 10 $(CLIPPY) -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(TIMED) "documentation of the client crate" 2 cargo doc --locked --quiet --no-deps --all-features -p ottla-client-sdk
 
-# The former name of this tier.
-ecosystem: test-ecosystem
-
 tools: ; @scripts/lib/tools
