@@ -9,8 +9,8 @@
 //! * A later one is created before the file is replaced, and the older ones are removed afterwards.
 //! * The checksums are removed before the file is removed or changed in place.
 //!
-//! Existing checksums are always kept up to date. A file gets its first one only in a log directory that has [`IN_USE_FILE`], since
-//! earlier releases would leave it outdated.
+//! Existing checksums are always kept up to date. A file gets its first one only in a log directory that has [`IN_USE_FILE`]. The
+//! broker creates that once it has joined its cluster, so that neither a failed start nor an offline repair changes a directory's format.
 
 use std::io;
 use std::path::{Path, PathBuf};

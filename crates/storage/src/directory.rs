@@ -287,8 +287,8 @@ impl LogDirectory {
         Ok((directory, found))
     }
 
-    /// Has small files get [checksums](crate::checksums) from now on, also after a restart. To be called once no release without them
-    /// can use the directory any more. The files of a partition get theirs when they are written, or when its log is opened.
+    /// Has small files get [checksums](crate::checksums) from now on, also after a restart. To be called when the broker has
+    /// joined its cluster. The files of a partition get theirs when they are written, or when its log is opened.
     ///
     /// # Errors
     /// The file system's error. The caller may try again.

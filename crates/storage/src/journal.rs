@@ -5,7 +5,7 @@
 //! * Before a segment with entries is cut, replaced or removed, a *void* entry cancels them.
 //! * Entries are dropped or cancelled only after their segments were written and synced, and never once any sync has failed: the next
 //!   one may report success without having written anything.
-//! * A frame is written only when all before it are on disk. In a recycled file it shares no block with them.
+//! * A frame is written only when all before it are on disk, and shares no block with them.
 //! * Only an active segment has a buffer, and only with batches that are not acknowledged before a sync.
 //!
 //! There are at most two files: the current one, and one that is being retired or waits for its next use. No threads, no clock.
@@ -28,13 +28,13 @@
 //! the next file fills. While both files are full, heavy writers wait for up to four seconds; light writers
 //! may extend the current file by half.
 //!
-//! From feature level 10 on, the files are reused, and written with `O_DIRECT` where the file system allows it;
+//! The files are reused, and written with `O_DIRECT` where the file system allows it;
 //! a partition that waits alone then uses them too, for up to 8 KiB, or 64 KiB on a saturated disk. They are
 //! removed after a minute or two without writes, and by a clean stop.
 //!
 //! # Write buffers
 //!
-//! From level 10 on, a batch of up to 64 KiB with `acks=all` is acknowledged when it is in the journal. It
+//! A batch of up to 64 KiB with `acks=all` is acknowledged when it is in the journal. It
 //! waits in memory, where followers and consumers read it, until its partition has gathered 256 KiB or has
 //! been idle for two to four seconds, or the journal's file is recycled. A new partition gets its directory
 //! at the same time. A batch that is acknowledged before a sync is written to its segment at once, so that it
@@ -50,7 +50,7 @@
 //! A start verifies the journal and copies its batches to their segments, before any log is recovered. If a
 //! thousand or more partitions are new, their directories are created after the start.
 //!
-//! From level 11 on, `journal-in-use` records how far the journal was synced, and a journal that ends before
+//! `journal-in-use` records how far the journal was synced, and a journal that ends before
 //! that is refused. This record is not synced itself: it is exact after `kill -9`, but after a power failure
 //! it may not cover the last half minute.
 
@@ -87,14 +87,13 @@ use crate::segment::SegmentFile;
 
 use buffers::WriteBuffers;
 use file::JournalFile;
-use format::{Frame, FramePosition};
+use format::{Frame, FramePosition, JournalFormat};
 use marker::{Marker, SyncedFrames};
 use running::RunningSyncs;
 use segments::Segments;
 
 pub(crate) use buffers::SPARED_BYTES;
 pub use contents::JournalContents;
-pub use format::JournalFormat;
 pub use limits::JournalLimits;
 pub use moved::MovedPartitions;
 pub(crate) use replay::replay_at_start;
@@ -127,12 +126,7 @@ pub struct Journal {
     pacer: Arc<Pacer>,
     dir: PathBuf,
     salt: [u8; 8],
-    /// Set once it is enabled.
     limits: OnceLock<JournalLimits>,
-    /// New files have [`JournalFormat::Recycled`].
-    recycles: AtomicBool,
-    /// The [`marker`] says which frames were synced.
-    records_synced: AtomicBool,
     is_suspended: AtomicBool,
     /// Why nothing may be written in the log directory any more.
     fenced: OnceLock<String>,
@@ -171,9 +165,14 @@ struct Writer {
 }
 
 impl Writer {
-    /// Tells the marker that all frames are on disk.
-    fn record_synced(&mut self) {
+    /// Tells the marker that all frames are on disk, of which `frame` is the last.
+    fn record_synced(&mut self, frame: &Frame) {
         let (Some(marker), Some(current)) = (&mut self.marker, &self.current) else { return };
+        // Opening a directory may write void entries before the broker has joined its cluster. That must not change the format of a
+        // directory whose marker is empty, since the release that wrote it may have to continue with it.
+        if !frame.has_records() && !marker.has_claimed() {
+            return;
+        }
         let oldest = self.older.as_ref().filter(|older| older.next.position > 0).unwrap_or(current);
         let oldest = oldest.next.generation.max(self.released_below);
         let FramePosition { generation: newest, position: end, .. } = current.next;
@@ -195,7 +194,7 @@ struct Published {
     current_bytes: AtomicU64,
     older_bytes: AtomicU64,
     has_files: AtomicBool,
-    /// The current file is a recycled one, and has taken the last frame.
+    /// The current file has taken the last frame.
     is_ready: AtomicBool,
 }
 
@@ -213,7 +212,7 @@ impl Live {
 }
 
 impl Journal {
-    /// An empty journal that is not enabled. Earlier files must have been replayed.
+    /// An empty journal, which has no file before its first entry. Earlier files must have been replayed.
     pub(crate) fn new(files: Arc<dyn Files>, dir: PathBuf, directory_id: Uuid) -> Self {
         Self {
             buffers: WriteBuffers::new(Arc::clone(&files), dir.clone()),
@@ -222,8 +221,6 @@ impl Journal {
             dir,
             salt: format::salt(directory_id),
             limits: OnceLock::new(),
-            recycles: AtomicBool::new(false),
-            records_synced: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
             fenced: OnceLock::new(),
             retiring: Mutex::default(),
@@ -239,24 +236,9 @@ impl Journal {
         }
     }
 
-    /// Lets the journal take entries from now on. The first limits stay, and so does the newest format.
-    pub fn enable(&self, limits: JournalLimits, format: JournalFormat) {
-        self.set_format(format);
+    /// Replaces the default limits. Later calls have no effect.
+    pub fn set_limits(&self, limits: JournalLimits) {
         self.limits.get_or_init(|| limits);
-    }
-
-    /// From now on, records in the marker which frames were synced, so that a replay detects their loss. Earlier releases would not keep
-    /// that record up to date.
-    pub fn record_synced_frames(&self) {
-        self.records_synced.store(true, Ordering::Relaxed);
-    }
-
-    fn set_format(&self, format: JournalFormat) {
-        self.recycles.fetch_or(format == JournalFormat::Recycled, Ordering::SeqCst);
-    }
-
-    fn format(&self) -> JournalFormat {
-        if self.recycles.load(Ordering::SeqCst) { JournalFormat::Recycled } else { JournalFormat::Growing }
     }
 
     /// Takes no more entries in this process.
@@ -270,7 +252,7 @@ impl Journal {
         &self.pacer
     }
 
-    /// Its limits, which are the default ones until it is enabled.
+    /// The limits that were set, or the default ones.
     #[must_use]
     pub fn limits(&self) -> JournalLimits {
         self.limits.get().copied().unwrap_or_default()
@@ -361,9 +343,6 @@ impl Journal {
 
     /// Runs a sync of segments in `dir` that may have entries. If it fails, these are never dropped.
     pub(crate) fn watch(&self, dir: &Path, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        if self.limits.get().is_none() && !self.has_files() {
-            return sync();
-        }
         let _syncing = self.syncing.begin();
         sync().map_err(
             |error| if is_out_of_files(&error) { error } else { self.fail_in(dir, "sync failed", &error) },
@@ -421,7 +400,7 @@ impl Journal {
             Some(current) => current,
             none => none.insert(self.make_file(writer.next_generation)?),
         };
-        let marked = if current.format == JournalFormat::Recycled && writer.marker.is_none() {
+        let marked = if writer.marker.is_none() {
             Marker::open(&*self.files, &self.dir, Open::Create).map(|marker| writer.marker = Some(marker))
         } else {
             Ok(())
@@ -430,9 +409,7 @@ impl Journal {
         if written.is_ok() && !planted(Bug::AckBeforeJournalSync) {
             current.file.sync_data().map_err(|error| self.fail("cannot sync the journal", &error))?;
             self.syncs.fetch_add(1, Ordering::Relaxed);
-            if self.records_synced.load(Ordering::Relaxed) {
-                writer.record_synced();
-            }
+            writer.record_synced(frame);
         }
         self.publish(writer);
         self.published.is_ready.fetch_and(written.is_ok(), Ordering::Relaxed);
@@ -442,10 +419,9 @@ impl Journal {
     /// Makes a file whose name is on disk. Unless the error is a passing one, the directory is fenced.
     fn make_file(&self, generation: u64) -> io::Result<JournalFile> {
         self.check_usable()?;
-        let (format, next) = (self.format(), FramePosition { generation, position: 0, previous_end: 0 });
-        let open = if format == JournalFormat::Recycled { Open::Direct } else { Open::Create };
-        let made = self.files.open(&format::path(&self.dir, generation), open).and_then(|file| {
-            let mut made = JournalFile { file, format, next, size_bytes: 0 };
+        let next = FramePosition { generation, position: 0, previous_end: 0 };
+        let made = self.files.open(&format::path(&self.dir, generation), Open::Direct).and_then(|file| {
+            let mut made = JournalFile { file, format: JournalFormat::Recycled, next, size_bytes: 0 };
             made.keep_room(0, &self.limits())?;
             self.sync_dir().map(|()| made)
         });
@@ -460,11 +436,7 @@ impl Journal {
     }
 
     fn turn_if_due(&self, writer: &mut Writer) {
-        if writer
-            .current
-            .as_ref()
-            .is_some_and(|file| file.format != self.format() || self.current_fill() >= 1.0)
-        {
+        if self.current_fill() >= 1.0 {
             self.turn(writer);
         }
     }
@@ -497,8 +469,7 @@ impl Journal {
         current_bytes.store(current.map_or(0, |end| end.position), Ordering::Relaxed);
         older_bytes.store(older.map_or(0, |end| end.position), Ordering::Relaxed);
         has_files.store(current.is_some(), Ordering::Relaxed);
-        let format = writer.current.as_ref().map(|file| file.format);
-        is_ready.store(format == Some(JournalFormat::Recycled), Ordering::Relaxed);
+        is_ready.store(current.is_some(), Ordering::Relaxed);
     }
 
     /// The name by which entries refer to the log in `dir`; `None` if that is not in this log directory.

@@ -12,7 +12,7 @@ use ottla_partition::partition::SyncUrgency;
 use ottla_partition::wait::FollowerWakeUps;
 use ottla_storage::directory::SLOW_WRITE;
 use ottla_storage::flusher::{FlushState, Flushable, Flusher, FlusherConfig, Urgency};
-use ottla_storage::journal::{Journal, JournalFormat, JournalLimits};
+use ottla_storage::journal::{Journal, JournalLimits};
 use tokio::sync::Notify;
 
 use crate::disks::lock;
@@ -96,11 +96,11 @@ impl Syncs {
         Ok(Self { logs: logs.clone(), directories, later: Mutex::default(), noted: Notify::new() })
     }
 
-    /// Lets small writes use the journals from now on. The write buffers of all directories share `buffer_bytes`.
-    pub(crate) fn enable_journals(&self, format: JournalFormat, buffer_bytes: usize) {
+    /// Divides the memory for write buffers among the directories.
+    pub(crate) fn limit_buffers(&self, buffer_bytes: usize) {
         let buffer_bytes = (buffer_bytes / self.directories.len().max(1)) as u64;
         let limits = JournalLimits { buffer_bytes, ..JournalLimits::default() };
-        self.logs.journals().for_each(|journal| journal.enable(limits, format));
+        self.logs.journals().for_each(|journal| journal.set_limits(limits));
     }
 
     pub fn batch(&self) -> SyncBatch<'_> {
@@ -276,7 +276,6 @@ mod tests {
     fn the_small_writes_of_a_batch_reach_followers_and_share_one_flush_at_its_end() {
         let logs = fixtures::logs(&FaultyFiles::new(), &[DIRECTORY], &[]);
         let observer = fixtures::observer(logs.clone());
-        observer.syncs.enable_journals(JournalFormat::Recycled, 1 << 20);
         let mut builder = Builder::new(Compression::None);
         builder.append(0, None, Some(b"v"), &[]).unwrap();
         let bytes = builder.finish().unwrap();

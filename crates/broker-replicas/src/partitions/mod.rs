@@ -25,7 +25,6 @@ use std::sync::Arc;
 use ottla_broker_clients::metrics::Metrics;
 use ottla_broker_clients::observations::history::History;
 use ottla_broker_node::config::BrokerConfig;
-use ottla_cluster::features::{OTTLA_FEATURE, WRITE_BEHIND_LEVEL};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
@@ -96,10 +95,9 @@ impl Partitions {
         self.logs.checkpoint(|| self.topics.partitions())
     }
 
-    /// Writes the resume points that are due, once no older broker can come back to these files. True if there was any.
+    /// Writes the resume points that are due. True if there was any.
     fn write_resume_points(&self, threshold: ResumeThreshold) -> bool {
-        self.image().feature(OTTLA_FEATURE) >= WRITE_BEHIND_LEVEL
-            && self.logs.write_resume_points(&self.topics.partitions(), threshold)
+        self.logs.write_resume_points(&self.topics.partitions(), threshold)
     }
 
     /// Syncs and closes all logs, and marks their directories as clean.

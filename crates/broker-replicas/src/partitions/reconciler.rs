@@ -6,11 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_node::config::{BrokerConfig, effective};
-use ottla_cluster::config::keys::broker::CORDONED_LOG_DIRS;
-use ottla_cluster::features::{
-    BROKER_CONDITIONS_LEVEL, DISK_CHECKS_LEVEL, JOURNAL_LEVEL, OTTLA_FEATURE, WRITE_BEHIND_LEVEL,
-};
-use ottla_cluster::image::{MetadataDelta, MetadataImage, Resource, TopicImage};
+use ottla_cluster::image::{MetadataDelta, MetadataImage, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_coordinator::recover_quorum::is_recovered_between;
 use ottla_drivers::reconcile::{Host, ReconciledTopic, Replicas, ReplicationRates, reconcile};
@@ -18,7 +14,6 @@ use ottla_partition::observers::ReplicationObserver as _;
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 use ottla_protocol::wire::Str;
-use ottla_storage::journal::JournalFormat;
 
 use crate::disks::observer::LogObserver;
 use crate::limits::WRITE_BUFFERS_BYTES_MAX;
@@ -70,28 +65,13 @@ impl Reconciler {
         internal_topics: Vec<Arc<dyn InternalTopic>>,
         replication: Arc<Replication>,
     ) -> Self {
+        observer.syncs.limit_buffers(config.budget(WRITE_BUFFERS_BYTES_MAX));
         Self { config, topics, observer, internal_topics, replication, applied_index: 0.into() }
     }
 
     /// Applies `delta`, which results in `image`. The image must be published only after that. Blocks on files when topics are deleted.
     pub fn apply(&self, image: &MetadataImage, delta: &MetadataDelta) {
-        if image.feature(OTTLA_FEATURE) >= JOURNAL_LEVEL {
-            let writes_behind = image.feature(OTTLA_FEATURE) >= WRITE_BEHIND_LEVEL;
-            let format = if writes_behind { JournalFormat::Recycled } else { JournalFormat::Growing };
-            self.observer.syncs.enable_journals(format, self.config.budget(WRITE_BUFFERS_BYTES_MAX));
-        }
-        if image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
-            self.observer.logs.use_checksums();
-            self.observer.logs.journals().for_each(|journal| journal.record_synced_frames());
-        }
-        let own = Resource::Broker(BrokerId(self.config.node_id));
-        let may_cordon =
-            delta.configs_changed.contains(&own) || delta.features_changed.contains(OTTLA_FEATURE);
-        if may_cordon && image.feature(OTTLA_FEATURE) >= BROKER_CONDITIONS_LEVEL {
-            self.observer
-                .logs
-                .set_cordoned(&effective::layers(&self.config, image, &own).get(CORDONED_LOG_DIRS));
-        }
+        self.observer.logs.use_checksums();
         if !delta.topics_removed.is_empty() {
             let deleted = delta.topics_removed.values().map(|topic| (Str::from(&*topic.name), topic.id));
             let deleted = deleted.collect();
@@ -131,15 +111,10 @@ impl Reconciler {
     /// Makes this broker keep the state in the partitions of an internal topic that it leads.
     fn coordinate(&self, internal: &dyn InternalTopic, topic: &ReconciledTopic<'_>) {
         let batch_bytes_max = usize::try_from(topic.config.max_message_bytes).unwrap_or(0);
-        let partitions = topic.image.partitions().zip(&topic.replicas);
-        for ((index, image), replica) in partitions.filter(|((index, _), _)| topic.affected.contains(index)) {
-            match replica.clone().filter(|_| image.leader.0 == self.config.node_id) {
-                Some(partition) => {
-                    internal.lead(InternalPartition {
-                        partition,
-                        epoch: image.leader_epoch,
-                        batch_bytes_max,
-                    });
+        for (index, led) in topic.leaderships() {
+            match led {
+                Some((replica, epoch)) => {
+                    internal.lead(InternalPartition { partition: replica.clone(), epoch, batch_bytes_max });
                 }
                 None => internal.resign(index),
             }
@@ -156,6 +131,10 @@ struct Applying<'a> {
 impl Host for Applying<'_> {
     fn now_ms(&self) -> i64 {
         now_ms()
+    }
+
+    fn set_cordoned(&mut self, entries: &[String]) {
+        self.reconciler.observer.logs.set_cordoned(entries);
     }
 
     fn set_rates(&mut self, rates: ReplicationRates) {
@@ -244,12 +223,9 @@ impl Host for Applying<'_> {
 mod tests {
     use ottla_broker_clients::metrics::Metrics;
     use ottla_broker_node::config::StaticSettings;
-    use ottla_cluster::features::CLOSED_COMPACTION_LEVEL;
     use ottla_cluster::image::MetadataRecord;
     use ottla_partition::append::Acks;
-    use ottla_protocol::generated::records::{
-        FeatureLevelRecord, PartitionRecord, TopicCopyRecord, TopicRecord,
-    };
+    use ottla_protocol::generated::records::{PartitionRecord, TopicRecord};
     use ottla_protocol::ids::Uuid;
     use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
     use ottla_storage::files::faulty::FaultyFiles;
@@ -297,25 +273,6 @@ mod tests {
         }
         image.set_index(index);
         image
-    }
-
-    #[tokio::test]
-    async fn a_closed_topic_is_compacted_as_soon_as_the_level_allows_it() {
-        let (reconciler, mut image) = (reconciler(), image(1, Some(1)));
-        let copy = TopicCopyRecord { topic_id: TOPIC, closed: true, ..TopicCopyRecord::default() };
-        let mut delta = MetadataDelta::everything(&image);
-        image.apply(&copy.into(), &mut delta).unwrap();
-        for (feature_level, expected) in
-            [(CLOSED_COMPACTION_LEVEL - 1, false), (CLOSED_COMPACTION_LEVEL, true)]
-        {
-            let level =
-                FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
-            image.apply(&level.into(), &mut delta).unwrap();
-            reconciler.apply(&image, &std::mem::take(&mut delta));
-            let partition = reconciler.topics.get(TOPIC).unwrap().partition(0).unwrap().clone();
-            partition.open_now(0).unwrap();
-            assert_eq!(partition.with_open_log(|log| log.config().compacts_while_closed), Some(expected));
-        }
     }
 
     #[tokio::test]

@@ -307,7 +307,6 @@ mod tests {
     use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
     use ottla_storage::descriptors::Descriptors;
     use ottla_storage::directory::{CheckpointOffsets, Identity, LogDirectory};
-    use ottla_storage::journal::{JournalFormat, JournalLimits};
     use ottla_storage::log::{Acknowledged, Log, LogConfig, SyncTicket};
     use ottla_storage::mending::Hole;
 
@@ -359,8 +358,6 @@ mod tests {
             Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id: Uuid([3; 16]) };
         let (directory, _) =
             LogDirectory::open(RealFiles::shared(), log_dir.path().into(), &identity).unwrap();
-        directory.journal().enable(JournalLimits::default(), JournalFormat::Recycled);
-        directory.journal().record_synced_frames();
         let descriptors = Descriptors::new(RealFiles::shared(), 8);
         // The first batch reaches its segment. The other two stay in buffers, and t-1 gets no directory.
         for (index, count) in [(0, 2), (1, 1)] {

@@ -11,7 +11,7 @@ use ottla_storage::directory::{Identity, LogDirectory, RESERVE_FILE};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_storage::files::real::RealFiles;
 use ottla_storage::files::{Files, Open};
-use ottla_storage::journal::{JournalContents, JournalFormat, JournalLimits};
+use ottla_storage::journal::{JournalContents, JournalLimits};
 use ottla_storage::log::{Acknowledged, Log, LogConfig, OpenFrom, SyncTicket};
 use ottla_storage::meta::PartitionMetadata;
 use tempfile::TempDir;
@@ -36,6 +36,11 @@ fn records(log: &str, base_offset: u64, position: u64, length: u64) -> Vec<u8> {
 
 /// A file with a frame for each generation and entries.
 fn file(version: u8, frames: &[(u64, Vec<u8>)]) -> Vec<u8> {
+    file_after(0, &[9; 8], version, frames)
+}
+
+/// Like [`file`], with this salt and behind a file whose frames end at `previous_end`.
+fn file_after(previous_end: u64, salt: &[u8], version: u8, frames: &[(u64, Vec<u8>)]) -> Vec<u8> {
     let mut file = Vec::new();
     for (generation, entries) in frames {
         let mut body = entries.clone();
@@ -43,9 +48,9 @@ fn file(version: u8, frames: &[(u64, Vec<u8>)]) -> Vec<u8> {
             file.resize(file.len().next_multiple_of(512), 0);
             body = [&generation.to_be_bytes()[..], &512_u32.to_be_bytes(), &body].concat();
         }
-        let numbers = [file.len() as u64, 0, body.len() as u64].map(u64::to_be_bytes);
+        let numbers = [file.len() as u64, previous_end, body.len() as u64].map(u64::to_be_bytes);
         let checked = [vec![version], numbers.concat(), body].concat();
-        file.extend([&[9; 8][..], &crc_fast::crc32_iscsi(&checked).to_be_bytes(), &checked].concat());
+        file.extend([salt, &crc_fast::crc32_iscsi(&checked).to_be_bytes(), &checked].concat());
     }
     file
 }
@@ -153,14 +158,13 @@ fn assert_readers_agree(directory: &Path, case: &str) -> Option<u64> {
 
 /// A log directory without segments, whose journal the storage crate has written with one batch per frame.
 /// Also returns the size of all batches.
-fn written_by_storage(format: JournalFormat, file_bytes: u64, frames: usize) -> (TempDir, u64) {
+fn written_by_storage(file_bytes: u64, frames: usize) -> (TempDir, u64) {
     let (files, data) = (FaultyFiles::new(), Path::new("/data"));
     let new_directory_id = Uuid(*b"0123456789abcdef");
     let identity = Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id };
     let (directory, _) = LogDirectory::open(files.shared(), data.into(), &identity).unwrap();
     let journal = directory.journal();
-    journal.record_synced_frames();
-    journal.enable(JournalLimits { file_bytes, block_bytes: 512, ..JournalLimits::default() }, format);
+    journal.set_limits(JournalLimits { file_bytes, block_bytes: 512, ..JournalLimits::default() });
     let descriptors = Descriptors::new(files.shared(), 8);
     let (mut log, _) =
         Log::open(&descriptors, data.join("t-0"), LogConfig::default(), OpenFrom::default(), 0).unwrap();
@@ -196,6 +200,21 @@ fn written_by_storage(format: JournalFormat, file_bytes: u64, frames: usize) -> 
     (copy, batches_bytes)
 }
 
+/// Replaces the journal of [`written_by_storage`] by one of version 0 with the same entries.
+fn rewrite_in_version_0(directory: &Path, files: u64, frames: u64, batch_bytes: u64) {
+    let path = |number| directory.join(format!("{FILE_PREFIX}{number}"));
+    let salt = fs::read(path(0)).unwrap()[..8].to_vec();
+    let mut entries = (0..frames).map(|index| (0, records("t-0", 0, index * batch_bytes, batch_bytes)));
+    let mut previous_end = 0;
+    for number in 0..files {
+        let some = Vec::from_iter(entries.by_ref().take((frames / files) as usize));
+        let bytes = file_after(previous_end, &salt, 0, &some);
+        previous_end = bytes.len() as u64;
+        fs::write(path(number), [bytes, vec![0; 512]].concat()).unwrap();
+    }
+    fs::remove_file(directory.join(MARKER)).unwrap();
+}
+
 /// Compares the readers after flipping a bit in each byte of a file, truncating it there, and removing it.
 fn outcomes_of_damage(directory: &Path, name: &str) -> Vec<Option<u64>> {
     let path = directory.join(name);
@@ -218,10 +237,13 @@ fn outcomes_of_damage(directory: &Path, name: &str) -> Vec<Option<u64>> {
 
 #[test]
 fn readers_agree_on_torn_and_damaged_journals() {
-    for format in [JournalFormat::Growing, JournalFormat::Recycled] {
+    for version in [0, 1] {
         for (file_bytes, frames, files) in [(4096, 3, 1), (1, 2, 2)] {
-            let (directory, all) = written_by_storage(format, file_bytes, frames);
+            let (directory, all) = written_by_storage(file_bytes, frames);
             let directory = directory.path();
+            if version == 0 {
+                rewrite_in_version_0(directory, files, frames as u64, all / frames as u64);
+            }
             assert_eq!(assert_readers_agree(directory, "intact"), Some(all));
             let damage = || {
                 Vec::from_iter(
@@ -229,7 +251,7 @@ fn readers_agree_on_torn_and_damaged_journals() {
                         .flat_map(|number| outcomes_of_damage(directory, &format!("{FILE_PREFIX}{number}"))),
                 )
             };
-            if format == JournalFormat::Recycled {
+            if version == 1 {
                 assert!(outcomes_of_damage(directory, MARKER).iter().all(|outcome| *outcome == Some(all)));
                 assert!(
                     damage().iter().flatten().all(|bytes| *bytes == all),

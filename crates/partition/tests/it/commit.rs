@@ -14,7 +14,7 @@ use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 use ottla_storage::checkpoint::read_whole;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
 use ottla_storage::flusher::Flushable as _;
-use ottla_storage::journal::{Journal, JournalFormat, JournalLimits};
+use ottla_storage::journal::{Journal, JournalLimits};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage, OpenFrom};
 use ottla_storage::meta::PartitionMetadata;
 use ottla_storage::pacing::{IoClass, Pacer};
@@ -71,10 +71,12 @@ impl Directory {
         files.set_pacer(pacer);
         let (owner, _) = led_on(&files);
         let journal = owner.directory.journal().clone();
-        journal.enable(
-            JournalLimits { entry_bytes: 1000, file_bytes, backlog_bytes, ..JournalLimits::default() },
-            JournalFormat::Recycled,
-        );
+        journal.set_limits(JournalLimits {
+            entry_bytes: 1000,
+            file_bytes,
+            backlog_bytes,
+            ..JournalLimits::default()
+        });
         let partition = |(topic, id, index): (&str, u8, i32)| {
             let key = PartitionKey { topic: topic.into(), topic_id: Uuid([id; 16]), index };
             let settings = settings(LogConfig::default(), Durability::Durable);

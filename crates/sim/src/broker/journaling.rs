@@ -9,35 +9,31 @@ use ottla_partition::observers::HealthObserver as _;
 use ottla_partition::partition::SyncUrgency;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::is_no_space;
-use ottla_storage::journal::{JournalFormat, JournalLimits};
+use ottla_storage::journal::JournalLimits;
 use ottla_storage::pacing::Pacer;
 
 use super::Process;
 use crate::env::Env;
-use crate::faults::HEALED_US;
 use crate::message::{SyncJob, Timer, Tp};
 use crate::small_map::SmallMap;
 
 /// How the journal is used in a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JournalConfig {
-    /// When it is enabled, and when it gets the recycled format.
-    from_us: u64,
-    recycled_from_us: u64,
-    limits: JournalLimits,
+    pub(super) limits: JournalLimits,
     /// Whether the disks behave as if they were saturated.
     is_saturated: bool,
 }
 
 impl JournalConfig {
-    /// One run in five has no journal, and one gets it and then its newer format in the middle. Its files are small, so that they often
-    /// take turns.
-    pub(crate) fn draw(env: &mut Env, seed: u64) -> Option<Self> {
-        let (from_us, recycled_from_us) = match seed % 5 {
-            4 => return None,
-            3 => (env.random.below(HEALED_US / 2), env.random.between(HEALED_US / 2, HEALED_US)),
-            _ => (0, 0),
-        };
+    /// In one run in five, all batches are too large for the journal. Otherwise its files are small, so that they often take turns.
+    pub(crate) fn draw(env: &mut Env, seed: u64) -> Self {
+        if seed % 5 == 4 {
+            return Self {
+                limits: JournalLimits { entry_bytes: 0, ..JournalLimits::default() },
+                is_saturated: false,
+            };
+        }
         let limits = JournalLimits {
             entry_bytes: 1 << env.random.between(7, 14),
             file_bytes: 1 << env.random.between(12, 17),
@@ -46,7 +42,7 @@ impl JournalConfig {
             buffer_bytes: 1 << env.random.between(11, 18),
             backlog_bytes: 16 << (seed % 7),
         };
-        Some(Self { from_us, recycled_from_us, limits, is_saturated: seed % 3 == 1 })
+        Self { limits, is_saturated: seed % 3 == 1 }
     }
 
     /// Neither kind waits or reads a clock.
@@ -88,14 +84,6 @@ impl Process {
     fn request_sync(&mut self, env: &mut Env, tp: Tp) {
         let Some(partition) = self.partitions.get(&tp).cloned() else { return };
         let directory = self.directory_of(&partition);
-        if let Some(config) = self.config.journal.filter(|config| config.from_us <= env.now_us) {
-            let recycles = config.recycled_from_us <= env.now_us;
-            directory.journal().enable(
-                config.limits,
-                if recycles { JournalFormat::Recycled } else { JournalFormat::Growing },
-            );
-            directory.journal().record_synced_frames();
-        }
         let at = self.owner.directories.iter().position(|other| Arc::ptr_eq(other, directory));
         self.with_commit(env, at.expect("it is one of them"), |commit, schedule| {
             commit.request(&[partition], schedule)

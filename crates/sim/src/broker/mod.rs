@@ -131,7 +131,7 @@ pub(crate) struct RunConfig {
     pub compacts: bool,
     /// Whether replicas that are not in sync may be elected if no other can.
     pub allows_unclean: bool,
-    pub journal: Option<JournalConfig>,
+    pub journal: JournalConfig,
     pub tier: Option<TierConfig>,
     pub wrong_clock: Option<WrongClock>,
 }
@@ -179,6 +179,8 @@ pub(crate) struct Process {
     directory_epochs: Vec<DirectoryEpoch>,
     /// The log directories that have stored `epoch`.
     pub current_dirs: Vec<Uuid>,
+    /// Whether `cordoned.log.dirs` names all log directories.
+    is_cordoned: bool,
     pub is_fenced: bool,
     /// Whether it has read its own registration, and acts on the metadata.
     is_active: bool,
@@ -294,9 +296,7 @@ impl Broker {
 
     /// Also returns the partitions in each directory.
     fn open_directories(&self) -> Result<(Vec<LogDirectory>, Vec<Vec<TopicPartition>>), DirectoryError> {
-        if let Some(journal) = self.config.journal {
-            self.disk.files.set_pacer(journal.pacer());
-        }
+        self.disk.files.set_pacer(self.config.journal.pacer());
         let open = |(number, path): (u8, &str)| {
             let mut id = self.next_directory;
             id[0] ^= number;
@@ -304,6 +304,7 @@ impl Broker {
                 Identity { cluster_id: CLUSTER.to_owned(), node_id: self.id, new_directory_id: Uuid(id) };
             let opened = LogDirectory::open(self.disk.files.shared(), PathBuf::from(path), &identity);
             let (directory, found) = opened?;
+            directory.journal().set_limits(self.config.journal.limits);
             let dropped = found.warnings.iter().find(|warning| warning.contains(DROPPED_RECORDS_PHRASE));
             assert_eq!(dropped, None, "every entry has its place, unless somebody changes the files");
             Ok((directory, found.partitions))
@@ -352,6 +353,7 @@ impl Broker {
             incarnation: env.random.id(),
             directory_epochs: ottla_drivers::directory_epochs::read(&directories, |_, _| ()),
             current_dirs: Vec::new(),
+            is_cordoned: false,
             syncs: Syncs::of(&directories),
             owner: Owner::new(directories, std::mem::take(&mut self.gives_up_damage)),
             events: Vec::new(),

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cluster::config::ConfigMap;
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{MetadataDelta, TopicImage};
+use ottla_cluster::image::{ALL_LOG_DIRS, MetadataDelta, TopicImage};
 use ottla_drivers::reconcile::{BrokerView, Host, ReconciledTopic, Replicas, ReplicationRates, reconcile};
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::BrokerId;
@@ -27,10 +26,8 @@ struct Applying<'a> {
 impl Process {
     pub(super) fn reconcile(&mut self, env: &mut Env, history: &mut History, delta: &MetadataDelta) {
         let image = self.image.clone();
-        if image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
-            // The next change of the metadata tries again, and the next write reports a broken disk.
-            self.owner.directories.iter().for_each(|directory| drop(directory.use_checksums()));
-        }
+        // After a failure, the next change of the metadata tries again, and the next write reports a broken disk.
+        self.owner.directories.iter().for_each(|directory| drop(directory.use_checksums()));
         let view = BrokerView { me: self.id, fixed: &ConfigMap::new(), image: &image };
         reconcile(&mut Applying { process: self, env, history }, view, delta);
         self.follow_all(env);
@@ -68,14 +65,9 @@ impl Host for Applying<'_> {
         let config = &self.process.config;
         let is_under_test = topic == crate::TOPIC;
         let is_compacted = config.compacts && !is_under_test;
-        // A compacted copy has small segments, to be cleaned often. Unless compaction is coordinated, its tombstones have to outlast
-        // a broker's ignorance of the ISR.
-        let copy_retention_ms = if log.coordinates_compaction { 0 } else { 5000 };
-        let (segment_bytes, delete_retention_ms) = if is_compacted && topic == crate::COPY {
-            (2048, copy_retention_ms)
-        } else {
-            (config.segment_bytes, 1000)
-        };
+        // A compacted copy has small segments, to be cleaned often.
+        let (segment_bytes, delete_retention_ms) =
+            if is_compacted && topic == crate::COPY { (2048, 0) } else { (config.segment_bytes, 1000) };
         let tier = config.tier.filter(|_| is_under_test);
         *log = LogConfig {
             compact_enabled: is_compacted,
@@ -93,6 +85,10 @@ impl Host for Applying<'_> {
             file_delete_delay_ms: 1000,
             ..log.clone()
         };
+    }
+
+    fn set_cordoned(&mut self, entries: &[String]) {
+        self.process.is_cordoned = entries.iter().any(|entry| entry == ALL_LOG_DIRS);
     }
 
     fn set_rates(&mut self, rates: ReplicationRates) {
@@ -136,17 +132,15 @@ impl Host for Applying<'_> {
 
     fn publish(&mut self, topic: ReconciledTopic<'_>) {
         let Self { process, env, history } = self;
-        let partitions = topic.image.partitions().zip(&topic.replicas);
-        for ((index, image), replica) in partitions.filter(|((index, _), _)| topic.affected.contains(index)) {
-            let Some(partition) = replica else { continue };
-            if image.leader == process.id {
-                history.leads(env, process.address(), (topic.image.id, index), image.leader_epoch, partition);
+        for (index, led) in topic.leaderships() {
+            if let Some((partition, epoch)) = led {
+                history.leads(env, process.address(), (topic.image.id, index), epoch, partition);
             }
             let (host, shards) = process.shards(env);
             match &*topic.image.name {
-                crate::OFFSETS => shards.groups.coordinate(env, host, image, partition),
-                crate::TRANSACTIONS => shards.transactions.coordinate(env, host, image, partition),
-                crate::SHARE_STATE => shards.share_states.coordinate(env, host, image, partition),
+                crate::OFFSETS => shards.groups.coordinate(env, host, led),
+                crate::TRANSACTIONS => shards.transactions.coordinate(env, host, led),
+                crate::SHARE_STATE => shards.share_states.coordinate(env, host, led),
                 _ => {}
             }
         }
@@ -162,13 +156,6 @@ impl Host for Applying<'_> {
             let (tp, name) = (tp(partition.key()), name_of(partition));
             process.partitions.remove(&tp);
             process.unfollow(env, tp);
-            let (host, shards) = process.shards(env);
-            match &*partition.key().topic {
-                crate::OFFSETS => shards.groups.resign(env, host),
-                crate::TRANSACTIONS => shards.transactions.resign(env, host),
-                crate::SHARE_STATE => shards.share_states.resign(env, host),
-                _ => {}
-            }
             process.finish_flushes(env, |flush| flush.includes(partition));
             process.rounds.remove(&tp);
             drop(partition.retire());

@@ -17,6 +17,7 @@ static ZEROS: Aligned = Aligned([0; 32 << 10]);
 #[derive(Debug)]
 pub(super) struct JournalFile {
     pub(super) file: Arc<dyn File>,
+    /// Only an older file that a replay has left can be [`JournalFormat::Growing`], and nothing is added to that.
     pub(super) format: JournalFormat,
     /// Where the next frame goes.
     pub(super) next: FramePosition,
@@ -28,7 +29,7 @@ impl JournalFile {
     /// Makes sure that frames with void entries can follow `end` when the disk is full.
     pub(super) fn keep_room(&mut self, end: u64, limits: &JournalLimits) -> io::Result<()> {
         let room = GROWTH_BYTES.min(64 * limits.block_bytes);
-        if self.format == JournalFormat::Recycled && end + room > self.size_bytes {
+        if end + room > self.size_bytes {
             self.fill(end.max(self.size_bytes), (end + room).next_multiple_of(room))?;
         }
         Ok(())
@@ -51,22 +52,14 @@ impl JournalFile {
     ) -> io::Result<()> {
         let (position, size_before, has_records) = (self.next.position, self.size_bytes, frame.has_records());
         assert!(position <= size_before, "frames follow each other without a hole");
-        let bytes = frame.finish(self.format, salt, self.next, limits.block_bytes);
+        let bytes = frame.finish(salt, self.next, limits.block_bytes);
         let end = position + bytes.len() as u64;
-        let extended = match self.format {
-            JournalFormat::Recycled if has_records => self.keep_room(end, limits),
-            // A large frame gets no zeros: the next one is likely to be as large, and not to fit into them.
-            JournalFormat::Growing if end > size_before && end - position <= GROWTH_BYTES / 2 => {
-                self.fill(end, end.next_multiple_of(GROWTH_BYTES.min(limits.file_bytes)))
-            }
-            JournalFormat::Recycled | JournalFormat::Growing => Ok(()),
-        };
+        let extended = if has_records { self.keep_room(end, limits) } else { Ok(()) };
         let written = extended.and_then(|()| self.file.write_all_at(&mut [IoSlice::new(bytes)], position));
         match &written {
             Ok(()) => (self.next.position, self.size_bytes) = (end, self.size_bytes.max(end)),
             Err(error) if is_no_space(error) => {
-                // Releases that know only growing files ignore the salt, and could take records behind a shorter frame for one.
-                self.size_bytes = if self.format == JournalFormat::Growing { position } else { size_before };
+                self.size_bytes = size_before;
                 self.file.set_len(self.size_bytes).map_err(io::Error::other)?;
             }
             Err(_) => {}

@@ -9,9 +9,9 @@
 //!        3, void for the segments that begin below an offset: that offset (8)
 //! ```
 //!
-//! In version 0, a frame begins where the last one ends, and zeros follow the last. In version 1, it begins at the next multiple of the
-//! block size, and frames of the file's earlier uses follow the last: their generation is not the number in the file's name. Both have
-//! the same header, so that a program which knows only version 0 refuses the file instead of taking it for torn.
+//! In version 1, a frame begins at the next multiple of the block size, and frames of the file's earlier uses follow the last: their
+//! generation is not the number in the file's name. Version 0 is only read. There a frame begins where the last one ends, and zeros follow
+//! the last.
 //!
 //! A frame is written only when all before it are on disk. So a bad frame that a whole one follows is damage, not a torn end. The
 //! salt, which clients do not know, keeps records from looking like such a frame.
@@ -45,11 +45,11 @@ const KIND_VOID_BELOW: u8 = 3;
 
 /// The version of a file's frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum JournalFormat {
-    /// Each file is made anew, and every append is written to its segment at once.
+pub(super) enum JournalFormat {
+    /// Its frames have no generation, so the file cannot be used again.
     #[default]
     Growing = 0,
-    /// Files are used again, and written past the page cache. Small appends wait in write buffers.
+    /// The file is used again under a new name, and written past the page cache.
     Recycled = 1,
 }
 
@@ -143,28 +143,16 @@ impl Frame {
     }
 
     /// The bytes to be written at `at`.
-    pub(super) fn finish(
-        &mut self,
-        format: JournalFormat,
-        salt: [u8; 8],
-        at: FramePosition,
-        block_bytes: u64,
-    ) -> &[u8] {
-        let (start, block_bytes) = match format {
-            JournalFormat::Growing => (self.start + RECYCLING_BYTES, 1),
-            JournalFormat::Recycled => {
-                let body = &mut self.memory[self.start + HEADER_BYTES..];
-                body[..8].copy_from_slice(&at.generation.to_be_bytes());
-                body[8..RECYCLING_BYTES].copy_from_slice(&(block_bytes as u32).to_be_bytes());
-                (self.start, block_bytes)
-            }
-        };
-        let len = self.end - start;
+    pub(super) fn finish(&mut self, salt: [u8; 8], at: FramePosition, block_bytes: u64) -> &[u8] {
+        let (start, len) = (self.start, self.end - self.start);
+        let body = &mut self.memory[start + HEADER_BYTES..];
+        body[..8].copy_from_slice(&at.generation.to_be_bytes());
+        body[8..RECYCLING_BYTES].copy_from_slice(&(block_bytes as u32).to_be_bytes());
         let padded = (at.position + len as u64).next_multiple_of(block_bytes) - at.position;
         let bytes = &mut self.memory[start..start + padded as usize];
         bytes[len..].fill(0);
         let numbers = [at.position, at.previous_end, (len - HEADER_BYTES) as u64].map(u64::to_be_bytes);
-        bytes[CHECKED_FROM] = format as u8;
+        bytes[CHECKED_FROM] = JournalFormat::Recycled as u8;
         bytes[CHECKED_FROM + 1..HEADER_BYTES].copy_from_slice(numbers.as_flattened());
         let crc = crc_fast::crc32_iscsi(&bytes[CHECKED_FROM..len]);
         bytes[..salt.len()].copy_from_slice(&salt);

@@ -17,7 +17,7 @@ pub struct JournalLimits {
     pub file_bytes: u64,
     /// Up to this many segments are synced one by one, more with their whole file system.
     pub few_segments: usize,
-    /// The frames of a recycled file begin at multiples of this: a power of two from 512 to 4,096.
+    /// Frames begin at multiples of this: a power of two from 512 to 4,096.
     pub block_bytes: u64,
     /// The memory of all write buffers.
     pub buffer_bytes: u64,

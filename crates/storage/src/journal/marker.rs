@@ -2,9 +2,8 @@
 //!
 //! The journal's names begin with a dot, so `cp -r data/* copy` leaves them out. If the broker was killed before, that copy lacks
 //! acknowledged records, and only the marker shows it. No crash leaves the marker without a journal: it is created when the name of a
-//! journal file is on disk, and its removal is synced before the last of these files is removed. Only
-//! [recycled](super::JournalFormat::Recycled) files get it, since releases that know the other format would remove the journal and keep
-//! the marker.
+//! journal file is on disk, and its removal is synced before the last of these files is removed. A journal
+//! of version 0 has no marker.
 //!
 //! A journal file that was cut short, or whose last frame is damaged, looks like one whose last write was torn. So after each sync of the
 //! journal the marker is overwritten with a [`SyncedFrames`]. No write waits for the marker to be synced. After a kill it is exact. After
@@ -52,16 +51,24 @@ pub(super) struct Marker {
     file: Arc<dyn File>,
     /// What was last written by this process.
     synced: Option<SyncedFrames>,
+    has_claimed: bool,
 }
 
 impl Marker {
     pub(super) fn open(files: &dyn Files, dir: &Path, open: Open) -> io::Result<Self> {
-        Ok(Self { file: files.open(&dir.join(FILE_NAME), open)?, synced: None })
+        let file = files.open(&dir.join(FILE_NAME), open)?;
+        Ok(Self { has_claimed: file.size_bytes()? > 0, file, synced: None })
+    }
+
+    /// Whether this process or an earlier one has recorded frames in it.
+    pub(super) fn has_claimed(&self) -> bool {
+        self.has_claimed
     }
 
     /// Records frames that are on disk, without a sync.
     pub(super) fn record(&mut self, synced: SyncedFrames) -> io::Result<()> {
         self.synced = Some(synced);
+        self.has_claimed = true;
         self.file.write_all_at(&mut [IoSlice::new(&synced.encode())], 0)
     }
 

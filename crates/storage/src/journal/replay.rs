@@ -191,7 +191,7 @@ fn sync(files: &dyn Files, dir: &Path, mut segments: Segments) -> io::Result<()>
     segments.sync_each(files, dir, |sync| sync())
 }
 
-/// Earlier releases gave the partitions of one topic the names of the journal's files. The replay syncs the new names.
+/// Renames partition directories that have the names of the journal's files. The replay syncs the new names.
 fn rename_colliding(files: &dyn Files, dir: &Path) -> io::Result<()> {
     for entry in files.list(dir)?.iter().filter(|entry| entry.is_dir) {
         let name = current_dir_name(&entry.name);

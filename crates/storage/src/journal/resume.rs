@@ -27,7 +27,6 @@ impl Journal {
     /// Continues with the files of an unfinished replay.
     pub(crate) fn resume(&self, unfinished: Unfinished) -> io::Result<()> {
         let Unfinished { ends, segments, lacking } = unfinished;
-        self.set_format(JournalFormat::Recycled);
         let open = |&(next, format): &(FramePosition, JournalFormat)| -> io::Result<JournalFile> {
             let file = self.files.open(&format::path(&self.dir, next.generation), Open::Direct)?;
             // A killed process may not have synced its last frame.

@@ -168,9 +168,6 @@ impl Journal {
         if voided.is_empty() {
             return Ok(());
         }
-        // A growing file can only cancel all entries of a log. Logs have no buffers as long as it is the current one.
-        let format = lock(&self.writer).current.as_ref().map_or(self.format(), |file| file.format);
-        let below = if format == JournalFormat::Growing { Offset(i64::MAX) } else { below };
         let mut segments = Segments::default();
         for log in &voided {
             for (log, base_offset, is_new) in lock(&self.live).of(log).filter(|it| it.1 < below) {

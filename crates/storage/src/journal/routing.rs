@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{Journal, JournalFormat, lock};
+use super::{Journal, lock};
 use crate::pacing::DeviceState;
 
 /// Making the journal's file costs about what it saves in so many syncs of lone logs.
@@ -26,9 +26,7 @@ impl Journal {
 
     /// Whether a tail of this size may become an entry. One that is somewhat too long still stays with its group.
     pub(crate) fn takes(&self, size_bytes: u64) -> bool {
-        self.limits.get().is_some()
-            && size_bytes <= 4 * self.break_even_bytes()
-            && !self.is_suspended.load(Ordering::SeqCst)
+        size_bytes <= 4 * self.break_even_bytes() && !self.is_suspended.load(Ordering::SeqCst)
     }
 
     /// Decides whether a group of logs, whose tails have so many bytes together, is to be written to the journal
@@ -41,8 +39,7 @@ impl Journal {
             // The sync of a segment passes through the device's queue three times, a frame only once.
             let is_short =
                 size_bytes <= limits.lone_bytes() || size_bytes <= limits.entry_bytes && device.is_saturated;
-            self.format() == JournalFormat::Recycled
-                && is_short
+            is_short
                 && (self.has_files() || self.lone_syncs.fetch_add(1, Ordering::Relaxed) >= LONE_SYNCS_MIN)
         };
         pays && !self.is_full(class)

@@ -10,6 +10,7 @@ use crate::log::{Acknowledged, Log, LogConfig, LogError, SyncTicket};
 use crate::meta::PartitionMetadata;
 use crate::names::TopicPartition;
 
+mod growing;
 mod recycled;
 mod synced_frames;
 mod write_back;
@@ -39,10 +40,10 @@ fn open_partition(directory: &LogDirectory, index: i32) -> Log {
     log
 }
 
-fn enabled(limits: JournalLimits) -> (FaultyFiles, Arc<Journal>, Log) {
+fn with_limits(limits: JournalLimits) -> (FaultyFiles, Arc<Journal>, Log) {
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
-    directory.journal().enable(limits, JournalFormat::Growing);
+    directory.journal().set_limits(limits);
     (files, directory.journal().clone(), open_log(&directory))
 }
 
@@ -50,10 +51,14 @@ fn append(log: &mut Log) {
     append_as(log, Acknowledged::AfterSync).unwrap();
 }
 
-fn append_as(log: &mut Log, acknowledged: Acknowledged) -> Result<(), LogError> {
-    let mut builder = Builder::new(Compression::None).base_offset(log.end_offset());
+fn batch_at(offset: Offset) -> Vec<u8> {
+    let mut builder = Builder::new(Compression::None).base_offset(offset);
     builder.append(0, None, Some(b"value"), &[]).unwrap();
-    let batch = builder.finish().unwrap();
+    builder.finish().unwrap()[..].into()
+}
+
+fn append_as(log: &mut Log, acknowledged: Acknowledged) -> Result<(), LogError> {
+    let batch = batch_at(log.end_offset());
     log.append_as(acknowledged, &BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], 0)
 }
 
@@ -80,16 +85,16 @@ fn end_after_power_loss(files: &FaultyFiles) -> i64 {
 }
 
 #[test]
-fn nothing_is_taken_before_it_is_enabled() {
-    let files = FaultyFiles::new();
-    let directory = open(&files).unwrap();
-    assert!(!write(directory.journal(), &mut open_log(&directory)));
-    assert!(!exists(&files.list(Path::new("/data")).unwrap()));
+fn the_journal_has_no_file_before_its_first_entry() {
+    let (files, journal, mut log) = with_limits(JournalLimits::default());
+    let has_files = || exists(&files.list(Path::new("/data")).unwrap());
+    assert!(!has_files());
+    assert!(write(&journal, &mut log) && has_files());
 }
 
 #[test]
 fn a_direct_sync_behind_entries_covers_the_names_of_a_new_log() {
-    let (files, journal, mut log) = enabled(JournalLimits::default());
+    let (files, journal, mut log) = with_limits(JournalLimits::default());
     assert!(write(&journal, &mut log) && write(&journal, &mut log));
     assert_eq!(end_after_power_loss(&files), 2);
     append(&mut log);
@@ -99,7 +104,7 @@ fn a_direct_sync_behind_entries_covers_the_names_of_a_new_log() {
 
 #[test]
 fn neither_entries_nor_an_outstanding_ticket_undo_a_truncation() {
-    let (files, journal, mut log) = enabled(JournalLimits::default());
+    let (files, journal, mut log) = with_limits(JournalLimits::default());
     assert!(write(&journal, &mut log) && write(&journal, &mut log));
     append(&mut log);
     let ticket = log.sync_begin();
@@ -112,7 +117,7 @@ fn neither_entries_nor_an_outstanding_ticket_undo_a_truncation() {
 
 #[test]
 fn two_full_files_take_nothing_until_one_is_retired() {
-    let (files, journal, mut log) = enabled(JournalLimits { file_bytes: 1, ..JournalLimits::default() });
+    let (files, journal, mut log) = with_limits(JournalLimits { file_bytes: 1, ..JournalLimits::default() });
     assert!(write(&journal, &mut log) && journal.wants_retiring() && !journal.is_full(WriterClass::Heavy));
     assert!(write(&journal, &mut log) && journal.is_full(WriterClass::Heavy));
     assert!(!journal.chooses(journal.pacer.device(), WriterClass::Heavy, 2, 100));
@@ -130,7 +135,7 @@ fn two_full_files_take_nothing_until_one_is_retired() {
 #[test]
 fn entries_stay_after_a_failed_sync_of_their_segment() {
     for is_direct in [false, true] {
-        let (files, journal, mut log) = enabled(JournalLimits::default());
+        let (files, journal, mut log) = with_limits(JournalLimits::default());
         assert!(write(&journal, &mut log));
         let (operation, error) = (Operation::Sync, io::ErrorKind::Other);
         files.fail(Fault { operation, path_suffix: ".log".into(), after: 0, error, written_bytes: 0 });
@@ -146,11 +151,10 @@ fn entries_stay_after_a_failed_sync_of_their_segment() {
 #[test]
 fn only_the_last_frame_may_be_torn() {
     for file_bytes in [1, 1 << 20] {
-        let (files, journal, mut log) = enabled(JournalLimits { file_bytes, ..JournalLimits::default() });
+        let (files, journal, mut log) = with_limits(JournalLimits { file_bytes, ..JournalLimits::default() });
         assert!(write(&journal, &mut log));
-        let first_end = journal.size_bytes();
         assert!(write(&journal, &mut log));
-        for position in 8..first_end {
+        for position in 8..100 {
             let image = after_power_loss(&files);
             image.flip(Path::new(FIRST), position, 1).unwrap();
             let refusal = open(&image).unwrap_err().to_string();
@@ -158,16 +162,16 @@ fn only_the_last_frame_may_be_torn() {
             assert!(image.exists(Path::new(FIRST)).unwrap());
         }
     }
-    let (files, journal, mut log) = enabled(JournalLimits::default());
+    let (files, journal, mut log) = with_limits(JournalLimits::default());
     assert!(write(&journal, &mut log) && write(&journal, &mut log));
     let image = after_power_loss(&files);
-    image.flip(Path::new(FIRST), journal.size_bytes() - 1, 1).unwrap();
+    image.flip(Path::new(FIRST), 4096 + 100, 1).unwrap();
     assert_eq!(open_log(&open(&image).unwrap()).end_offset(), Offset(1));
 }
 
 #[test]
 fn a_log_on_another_file_system_gets_no_entries() {
-    let (files, journal, mut log) = enabled(JournalLimits::default());
+    let (files, journal, mut log) = with_limits(JournalLimits::default());
     files.mount(log.dir());
     log.set_journal(journal.clone());
     assert!(!write(&journal, &mut log) && !write(&journal, &mut log));
@@ -178,7 +182,6 @@ fn a_log_on_another_file_system_gets_no_entries() {
 fn replay_syncs_the_logs_that_a_sync_of_the_file_system_leaves_out() {
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
-    directory.journal().enable(JournalLimits::default(), JournalFormat::Growing);
     for index in 0..=JournalLimits::default().few_segments as i32 {
         assert!(write(directory.journal(), &mut open_partition(&directory, index)));
     }
@@ -194,7 +197,7 @@ fn a_file_holds_more_if_very_many_logs_share_it() {
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
     let (journal, file_bytes) = (directory.journal(), 100_000);
-    journal.enable(JournalLimits { file_bytes, ..JournalLimits::default() }, JournalFormat::Growing);
+    journal.set_limits(JournalLimits { file_bytes, ..JournalLimits::default() });
     let mut logs: Vec<_> =
         (0..).take(2 * LOGS_PER_FILE_SIZE).map(|i| open_partition(&directory, i)).collect();
     let mut round = || {
@@ -206,17 +209,4 @@ fn a_file_holds_more_if_very_many_logs_share_it() {
     };
     assert_eq!([(); 4].map(|()| round()), [(0, false), (1, false), (1, false), (2, true)]);
     assert_eq!(end_after_power_loss(&files), 4);
-}
-
-#[test]
-fn frames_with_and_without_zeros_behind_them_are_replayed() {
-    let (files, journal, mut log) =
-        enabled(JournalLimits { entry_bytes: 1 << 20, ..JournalLimits::default() });
-    for (batches, is_padded) in [(1, true), (4_000, false), (1, true)] {
-        (1..batches).for_each(|_| append(&mut log));
-        assert!(write(&journal, &mut log));
-        let file_bytes = files.open(Path::new(FIRST), Open::Read).unwrap().size_bytes().unwrap();
-        assert_eq!(file_bytes > journal.size_bytes(), is_padded);
-        assert_eq!(end_after_power_loss(&files), log.end_offset().0);
-    }
 }

@@ -5,7 +5,7 @@
 //! recovery continues at 100, and that file is not replaced before 200 is durable. The older one also serves when a power loss has
 //! taken the newer one, or its index entries.
 //!
-//! From feature level 10 on, a log whose active segment has 256 KiB or more gets a point with the periodic
+//! A log whose active segment has 256 KiB or more gets a point with the periodic
 //! checkpoints, after a recovery and at a clean stop, unless it has hardly grown.
 
 use std::io::{self, IoSlice};

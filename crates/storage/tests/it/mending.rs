@@ -23,8 +23,13 @@ fn config() -> LogConfig {
 }
 
 fn open(files: &FaultyFiles, clean: bool) -> Result<Log, LogError> {
+    open_as(files, clean, OnDamage::Refuse)
+}
+
+fn open_as(files: &FaultyFiles, clean: bool, on_damage: OnDamage) -> Result<Log, LogError> {
     let from = OpenFrom { recovery_point: END, clean, ..OpenFrom::default() };
-    Log::open(&Descriptors::new(files.shared(), 4), dir(), config(), from, now_ms()).map(|(log, _)| log)
+    let descriptors = Descriptors::new(files.shared(), 4);
+    Log::open_with(&descriptors, dir(), config(), from, on_damage, now_ms()).map(|(log, _)| log)
 }
 
 /// A log of several segments, closed in order, and what is in it.
@@ -65,9 +70,10 @@ fn consumed(log: &Log) -> Vec<i64> {
     }
 }
 
-/// What is mended opens, after an orderly stop or a crash, has all but `lost`, and can be written to.
+/// What is mended opens as the only replica, after an orderly stop or a crash, has all but `lost`, and can be written to.
 fn check(files: &FaultyFiles, clean: bool, lost: &[i64], what: &str) {
-    let mut log = open(files, clean).unwrap_or_else(|error| panic!("{what}: {error}"));
+    let only_replica = OnDamage::OnlyReplica { uploaded_end: Offset(0) };
+    let mut log = open_as(files, clean, only_replica).unwrap_or_else(|error| panic!("{what}: {error}"));
     assert_eq!(log.end_offset(), END, "{what}");
     let next = batch(END, 0, 1, 20, Some((7, END.0 as i32)));
     assert!(log.producers().check(&next.header).is_ok(), "{what}: its producer goes on");

@@ -11,7 +11,6 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{CheckpointOffsets, DirectoryError, Identity, LogDirectory, LogRequest};
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{FaultyFiles, Survival};
-use ottla_storage::journal::{JournalFormat, JournalLimits};
 use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, RecoveryReport, SyncTicket};
 use ottla_storage::mending::{examine, mend};
 use ottla_storage::meta::PartitionMetadata;
@@ -498,7 +497,6 @@ fn a_topic_id_that_cannot_be_recognized_makes_no_empty_leader() {
 fn the_journal_is_replayed_into_a_log_with_a_damaged_topic_id() {
     let disk = Disk::new(CLEAN);
     let Opened { directory, mut log, .. } = disk.open(TOPIC, OnDamage::Refuse).unwrap();
-    directory.journal().enable(JournalLimits::default(), JournalFormat::Recycled);
     log.set_journal(directory.journal().clone());
     let next = batch(log.end_offset(), 2, 1, 1, None);
     log.append_as(Acknowledged::AfterSync, &next.header, &next.payload, now_ms()).unwrap();

@@ -1,6 +1,5 @@
 //! The journal on leaders and followers.
 
-use ottla_cluster::features::JOURNAL_LEVEL;
 use ottla_protocol::generated::produce::{
     PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
 };
@@ -30,20 +29,17 @@ fn has_journaled(node: &Node) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leaders_and_followers_use_the_journal_once_its_level_is_finalized() {
+async fn leaders_and_followers_use_the_journal() {
     let cluster = Cluster::start(3).await;
     TOPICS.iter().for_each(|topic| cluster.metadata.create_on(topic, &[1, 2, 3]));
     let client = cluster.nodes[&1].client().await;
-    for level in [JOURNAL_LEVEL - 1, JOURNAL_LEVEL] {
-        cluster.metadata.finalize(level);
-        for node in cluster.nodes.values() {
-            node.catch_up(&cluster.metadata).await;
-        }
-        for _ in 0..20 {
-            round(&client).await;
-        }
-        let used: Vec<bool> = cluster.nodes.values().map(has_journaled).collect();
-        assert_eq!(used, [level == JOURNAL_LEVEL; 3]);
+    for node in cluster.nodes.values() {
+        node.catch_up(&cluster.metadata).await;
     }
+    for _ in 0..20 {
+        round(&client).await;
+    }
+    let used: Vec<bool> = cluster.nodes.values().map(has_journaled).collect();
+    assert_eq!(used, [true; 3]);
     cluster.stop().await;
 }

@@ -8,7 +8,7 @@ use crate::files::faulty::DeviceFault;
 fn in_use(limits: JournalLimits) -> (FaultyFiles, LogDirectory, Log) {
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
-    directory.journal().enable(limits, JournalFormat::Recycled);
+    directory.journal().set_limits(limits);
     let mut log = open_log(&directory);
     assert!(write(directory.journal(), &mut log));
     (files, directory, log)
@@ -41,7 +41,10 @@ fn a_new_log_costs_only_the_journal_until_it_is_idle() {
     let (operations, reads) = (files.operation_count(), files.read_count());
     assert!(write(journal, &mut log) && write(journal, &mut log));
     assert_eq!(read(&log, 0), [0, 1]);
-    assert_eq!(files.history()[operations..], [Operation::Write, Operation::Sync].repeat(2));
+    assert_eq!(
+        files.history()[operations..],
+        [Operation::Write, Operation::Sync, Operation::Write].repeat(2)
+    );
     assert_eq!(files.read_count(), reads);
     assert_eq!(read(&open_partition(&open(&after_power_loss(&files)).unwrap(), 1), 0), [0, 1]);
     let sweep = |()| journal.write_idle_buffers().map(|()| file_bytes(&directory, 1)).unwrap();
@@ -205,7 +208,6 @@ fn deleting_what_a_move_has_left_on_a_full_disk_keeps_the_new_buffer() {
         LogDirectory::open(files.shared(), "/new".into(), &identity).unwrap().0,
         TopicPartition::new("t", 0),
     );
-    target.journal().enable(JournalLimits::default(), JournalFormat::Recycled);
     assert!(write(source.journal(), &mut log) && write(target.journal(), &mut open_partition(&target, 1)));
     let mut copy = log.begin_copy(target.make_future(&name, Uuid([7; 16])).unwrap());
     log.move_to(&mut copy, &target, &name, Offset(0)).unwrap();
@@ -226,7 +228,6 @@ fn a_start_does_not_wait_for_very_many_new_directories() {
     SyncTicket::write_to_journal(&mut tickets, directory.journal());
     let files = after_kill(&files);
     let directory = open(&files).unwrap();
-    directory.journal().enable(JournalLimits::default(), JournalFormat::Recycled);
     let mut log = open_partition(&directory, 7);
     assert!(write(directory.journal(), &mut log) && !files.exists(log.dir()).unwrap());
     for _ in 0..2 {

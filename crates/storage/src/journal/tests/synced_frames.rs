@@ -10,8 +10,7 @@ fn recorded(limits: JournalLimits) -> (FaultyFiles, LogDirectory, Log, Vec<u8>) 
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
     let (journal, mut log) = (directory.journal(), open_log(&directory));
-    journal.enable(limits, JournalFormat::Recycled);
-    journal.record_synced_frames();
+    journal.set_limits(limits);
     assert!(write(journal, &mut log) && write(journal, &mut log));
     let older = read_whole(&files, Path::new(FIRST)).unwrap().unwrap();
     assert!(write(journal, &mut log));
@@ -53,6 +52,26 @@ fn each_of_two_files_is_missed_until_it_is_retired() {
     directory.journal().retire().unwrap();
     assert!(without(SECOND).contains(&format!("{SECOND}: it is missing")), "only the spare file is left");
     assert_eq!(end_after_power_loss(&files), 3);
+}
+
+#[test]
+fn a_start_without_room_records_its_frames_only_in_a_marker_that_is_not_empty() {
+    for is_empty in [false, true] {
+        let (files, directory, ..) = recorded(JournalLimits::default());
+        // Its segment is whole, so the start cancels its entries.
+        let mut whole = open_partition(&directory, 1);
+        assert!(write(directory.journal(), &mut whole));
+        whole.write_buffer().unwrap();
+        let image = files.crash_image(files.operation_count(), Survival::All, 0);
+        if is_empty {
+            write_atomically(&image, Path::new("/data/journal-in-use"), b"").unwrap();
+        }
+        image.set_available_bytes(0);
+        let end = open(&image).unwrap().journal().size_bytes();
+        assert!(end > directory.journal().size_bytes());
+        let claimed = marker::read(&image, Path::new("/data")).unwrap().map(|synced| synced.end);
+        assert_eq!(claimed, (!is_empty).then_some(end));
+    }
 }
 
 #[test]

@@ -1,13 +1,13 @@
 use super::*;
 use crate::pacing::{IoClass, Pacer};
 
-/// A log with ten batches in the journal.
+/// A log with ten batches in the journal and in its segment.
 fn paced() -> (FaultyFiles, Arc<Journal>, Log) {
     let files = FaultyFiles::new();
     files.set_pacer(Pacer::fixed(128));
     let directory = open(&files).unwrap();
     let (journal, mut log) = (directory.journal().clone(), open_log(&directory));
-    journal.enable(JournalLimits { entry_bytes: 200, ..JournalLimits::default() }, JournalFormat::Growing);
+    journal.set_limits(JournalLimits { entry_bytes: 200, buffer_bytes: 0, ..JournalLimits::default() });
     assert!((0..10).all(|_| write(&journal, &mut log)));
     (files, journal, log)
 }
@@ -70,7 +70,6 @@ fn a_failed_write_back_is_a_failed_sync() {
 fn a_failure_of_the_sync_that_recovery_has_deferred_fences_the_journal() {
     let files = FaultyFiles::new();
     let directory = open(&files).unwrap();
-    directory.journal().enable(JournalLimits::default(), JournalFormat::Recycled);
     files.create_dir_all(Path::new("/data/t-0")).unwrap();
     files.open(Path::new("/data/t-0/00000000000000000000.log"), Open::Create).unwrap();
     let mut log = open_log(&directory);

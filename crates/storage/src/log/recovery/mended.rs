@@ -1,6 +1,6 @@
 //! Cuts a log that an operator has repaired with [`crate::mending`], so that the removed records are fetched from another replica.
 
-use crate::checksums::{CheckedFile, are_in_use};
+use crate::checksums::CheckedFile;
 use crate::log::{DamagedRange, Log, LogError, OnDamage, RecoveryReport};
 use crate::mending::read_mended_from;
 use crate::names::{MENDED_FILE, segment_path};
@@ -44,7 +44,7 @@ pub(super) fn cut_mended(
 }
 
 /// Lets a repaired log that has other replicas end behind its last batch, if its end was lost. Otherwise it would look as long as theirs,
-/// and a follower that has the records would not take over. Followers do that from the feature level on that has checksums.
+/// and a follower that has the records would not take over.
 pub(super) fn cut_mended_end(
     log: &mut Log,
     report: &mut RecoveryReport,
@@ -52,7 +52,7 @@ pub(super) fn cut_mended_end(
 ) -> Result<(), LogError> {
     let Some(index) = log.store.segments.len().checked_sub(2) else { return Ok(()) };
     let (before, last) = (&log.store.segments[index], &log.store.segments[index + 1]);
-    if last.size_bytes > 0 || !are_in_use(log.store.files(), &log.store.dir) {
+    if last.size_bytes > 0 {
         return Ok(());
     }
     let (end, _) =

@@ -13,7 +13,7 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{CheckpointOffsets, Identity, LogDirectory, RESERVE_FILE};
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
-use ottla_storage::journal::{JournalFormat, JournalLimits};
+use ottla_storage::journal::JournalLimits;
 use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, SyncTicket};
 use ottla_storage::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
 use ottla_storage::names::TopicPartition;
@@ -88,7 +88,6 @@ pub struct Process {
     logs: Vec<Tracked>,
     random: Random,
     limits: JournalLimits,
-    format: JournalFormat,
     favorites: Vec<Action>,
     /// The group that is being synced, and the log of each ticket.
     tickets: Vec<SyncTicket>,
@@ -126,10 +125,6 @@ impl Process {
             found.warnings
         );
         files.heal();
-        // A start records nothing until it knows the feature level.
-        if seed % 8 != 6 {
-            directory.journal().record_synced_frames();
-        }
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let limits = JournalLimits {
             entry_bytes: LARGE_BYTES / 4,
@@ -150,11 +145,6 @@ impl Process {
             logs: Vec::new(),
             random,
             limits,
-            format: if journal_files(files).is_empty() && seed % 4 == 1 {
-                JournalFormat::Growing
-            } else {
-                JournalFormat::Recycled
-            },
             favorites,
             tickets: Vec::new(),
             owners: Vec::new(),
@@ -286,14 +276,11 @@ impl Process {
         "full disk"
     }
 
-    /// On a full disk the reserve is enough for checkpoints, but not for segments or a growing journal, whose names end in a number.
+    /// On a full disk the reserve is enough for checkpoints, but not for segments.
     fn release_reserve(&self) {
         if self.is_full {
             self.files.heal();
-            let digits = (0..10).filter(|_| self.format == JournalFormat::Growing);
-            for suffix in digits.map(|digit| digit.to_string()).chain([".log".into()]) {
-                fail(&self.files, Operation::Write, &suffix, io::ErrorKind::StorageFull);
-            }
+            fail(&self.files, Operation::Write, ".log", io::ErrorKind::StorageFull);
         }
     }
 
@@ -577,14 +564,12 @@ impl Life {
             .zip(&process.logs)
             .for_each(|(expected, log)| expected.topic_ids.push(log.topic_id));
         let mut life = Self { files, steps: vec![start], seen: BTreeMap::new() };
-        let enabled_at = if process.random.below(4) == 0 { steps / 4 } else { 0 };
+        process.directory.journal().set_limits(process.limits);
+        // The directory may have no checksums at first, for example for lack of room.
+        let checksums_at = if process.random.below(4) == 0 { steps / 4 } else { 0 };
         for number in 0..steps {
-            if number == enabled_at {
+            if number == checksums_at {
                 process.directory.use_checksums().unwrap();
-                process.directory.journal().enable(process.limits, process.format);
-            } else if number == steps * 3 / 4 {
-                process.format = JournalFormat::Recycled;
-                process.directory.journal().enable(process.limits, process.format);
             }
             life.record(&mut process, Process::step);
         }

@@ -19,7 +19,7 @@ use ottla_storage::directory::RESERVE_FILE;
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
 use ottla_storage::flusher::Flushable;
-use ottla_storage::journal::{JournalFormat, JournalLimits};
+use ottla_storage::journal::JournalLimits;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::producers::SequenceCheck;
 
@@ -108,7 +108,7 @@ impl Run {
         let logs = fixtures::logs(&files, &DIRECTORIES, &[]);
         let observer = fixtures::observer(logs.clone());
         let limits = JournalLimits { file_bytes: 16 << 10, block_bytes: 512, ..JournalLimits::default() };
-        logs.journals().for_each(|journal| journal.enable(limits, JournalFormat::Recycled));
+        logs.journals().for_each(|journal| journal.set_limits(limits));
         // The test decides when to sync.
         observer.syncs.stop();
         let (log, durability) = (log_config(), Durability::Durable);
