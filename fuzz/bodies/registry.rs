@@ -40,7 +40,7 @@ pub fn registry_request(data: &[u8]) -> usize {
 
 /// Only what says so writes, and the registry can read all that it writes.
 fn serve(registry: &mut Registry, offset: &mut i64, requests: &[u8]) -> usize {
-    let call = Call { rights: &AllRights, cluster_id: "fuzzed", read_only: None, gives_former_guids: false };
+    let call = Call { rights: &AllRights, cluster_id: "fuzzed", read_only: None };
     let mut count = 0;
     for line in lines(requests) {
         let mut parts = line.splitn(3, |byte| *byte == b' ');

@@ -3,7 +3,7 @@
 
 use std::mem::{Discriminant, discriminant};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_cluster::clock_guard::{
@@ -42,7 +42,6 @@ fn system_clocks() -> SystemClocks {
 pub struct GuardedClock {
     /// No other lock is taken under it.
     state: Mutex<ClockState>,
-    peers_delay_deletion: AtomicBool,
 }
 
 struct ClockState {
@@ -53,10 +52,7 @@ struct ClockState {
 impl Default for GuardedClock {
     fn default() -> Self {
         let guard = ClockGuard::new(system_clocks(), 0, SKEW_MS_MAX);
-        Self {
-            state: Mutex::new(ClockState { guard, logged: None }),
-            peers_delay_deletion: AtomicBool::new(false),
-        }
+        Self { state: Mutex::new(ClockState { guard, logged: None }) }
     }
 }
 
@@ -71,17 +67,9 @@ impl GuardedClock {
         self.update(|guard, clocks| guard.restore(clocks, saved));
     }
 
-    /// See [`PeerTimes::delay_deletion`].
-    pub fn set_peers_delay_deletion(&self, delay_deletion: bool) {
-        self.peers_delay_deletion.store(delay_deletion, Ordering::Relaxed);
-    }
-
     /// See [`ClockGuard::compare`].
     pub fn compare(&self, system_ms: &[i64], confirmed_ms: i64) {
-        let delay_deletion = self.peers_delay_deletion.load(Ordering::Relaxed);
-        self.update(|guard, clocks| {
-            guard.compare(clocks, PeerTimes { system_ms, confirmed_ms, delay_deletion })
-        });
+        self.update(|guard, clocks| guard.compare(clocks, PeerTimes { system_ms, confirmed_ms }));
     }
 
     /// See [`ClockGuard::read`].

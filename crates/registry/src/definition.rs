@@ -51,7 +51,7 @@ impl Version {
 pub(crate) struct Definition {
     pub(crate) source: Source,
     pub(crate) guid: Guid,
-    /// If it has a rule set: the GUID without that, which Ottla 0.1.0 has given to producers.
+    /// If it has a rule set: the GUID without that, which records written with Ottla 0.1.0 carry.
     pub(crate) former_guid: Option<Guid>,
     /// Found at the first comparison, so that a lookup does not parse a subject's versions again.
     pub(crate) fingerprints: OnceLock<Fingerprints>,

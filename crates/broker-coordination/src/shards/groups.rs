@@ -12,7 +12,6 @@ use ottla_broker_clients::metrics::refusals::BudgetKind;
 use ottla_broker_clients::observations::history::History;
 use ottla_broker_node::config::groups::GroupsConfig;
 use ottla_broker_replicas::disks::logs::Logs;
-use ottla_cluster::features::{GROUP_TYPES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_cluster::transactions::Marker;
@@ -158,18 +157,16 @@ impl Groups {
         Self::of(host, compression, load_buffer_bytes, logs)
     }
 
-    /// Checks that groups of this type are served: `consumer`, `share` or `streams`. `Err` is the text for UNSUPPORTED_VERSION.
-    pub fn check_type(&self, image: &MetadataImage, group_type: &str) -> Result<(), Str> {
-        // As in Kafka, share groups depend on the feature alone.
-        let protocols = &self.context.host.config.rebalance_protocols;
-        let why = if image.feature(OTTLA_FEATURE) < GROUP_TYPES_LEVEL {
-            format!("need {OTTLA_FEATURE} {GROUP_TYPES_LEVEL}: finalize it with `ottla cluster upgrade`")
-        } else if group_type != "share" && !protocols.iter().any(|protocol| protocol == group_type) {
-            "are turned off by group.coordinator.rebalance.protocols".to_owned()
-        } else {
+    /// Checks that groups of this type are served: `consumer` or `streams`. `Err` is the text for UNSUPPORTED_VERSION. As in Kafka, the
+    /// setting does not apply to share groups.
+    pub fn check_type(&self, group_type: &str) -> Result<(), Str> {
+        if self.context.host.config.rebalance_protocols.iter().any(|protocol| protocol == group_type) {
             return Ok(());
-        };
-        Err(format!("Groups of the type {group_type} {why}.").into())
+        }
+        Err(format!(
+            "Groups of the type {group_type} are turned off by group.coordinator.rebalance.protocols."
+        )
+        .into())
     }
 
     /// Counts the groups of all shards.

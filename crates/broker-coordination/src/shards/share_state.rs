@@ -11,7 +11,6 @@ use ottla_broker_clients::metrics::share::ShardsView;
 use ottla_broker_clients::observations::history::{History, Progress};
 use ottla_broker_node::config::BrokerConfig;
 use ottla_broker_replicas::disks::logs::Logs;
-use ottla_cluster::features::{GROUP_TYPES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::machine::{Client, DeletedTopics, Machine};
 use ottla_cluster::share::SharePartitionKey;
@@ -101,9 +100,6 @@ impl ShareStates {
         operation: Operation,
     ) -> HandlerResponse<Reply> {
         let refused = |code| HandlerResponse::Now(Err(code));
-        if !are_served(image) {
-            return refused(ErrorCode::UnsupportedVersion);
-        }
         let Some(topic) = image.topic_by_name(SHARE_STATE_TOPIC) else {
             return refused(ErrorCode::CoordinatorNotAvailable);
         };
@@ -150,12 +146,6 @@ fn position(machine: &ShareStateShard, key: &SharePartitionKey) -> Option<(i64, 
     let (_, state) =
         machine.states_from(key).next().filter(|(found, it)| *found == key && it.start_offset >= 0)?;
     Some((state.start_offset, state.start_offset.saturating_add(state.delivery_complete_count.max(0).into())))
-}
-
-/// Whether the cluster has finalized the level from which share groups are served.
-#[must_use]
-pub fn are_served(image: &MetadataImage) -> bool {
-    image.feature(OTTLA_FEATURE) >= GROUP_TYPES_LEVEL
 }
 
 /// The key of a share partition in FindCoordinator.

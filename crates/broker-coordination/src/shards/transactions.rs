@@ -20,8 +20,8 @@ use ottla_cluster::transactions::{
     Event, MarkerAttempt, MemoryPart, Reply, Request, TransactionMemory, TransactionShard, TransactionView,
 };
 use ottla_drivers::shard::Stage;
-pub use ottla_drivers::transactions::{are_served, exists, partition_in};
 use ottla_drivers::transactions::{check_partitions, state_topic};
+pub use ottla_drivers::transactions::{exists, partition_in};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::LeaderEpoch;

@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::state_messages::{Asked, write_data};
 use crate::limits::{SHARE_STATE_ASKED_MAX, SHARE_STATE_RETRY_MAX, SHARE_STATE_RETRY_PAUSE};
 use crate::peers::{Peers, Queues};
-use crate::shards::share_state::{ShareStates, are_served, coordinator_of};
+use crate::shards::share_state::{ShareStates, coordinator_of};
 
 /// Asks share coordinators. A change is answered when it is committed; after an error it may still take effect.
 pub struct Persister {
@@ -76,8 +76,7 @@ impl Persister {
 
     /// Has `__share_group_state` created, unless it exists. If that fails, there is no coordinator.
     pub async fn create_topic(&self) {
-        let image = self.partitions.image();
-        if are_served(&image) && image.topic_by_name(SHARE_STATE_TOPIC).is_none() {
+        if self.partitions.image().topic_by_name(SHARE_STATE_TOPIC).is_none() {
             self.controller.auto_create(vec![SHARE_STATE_TOPIC.into()], &self.partitions.config.fixed).await;
         }
     }

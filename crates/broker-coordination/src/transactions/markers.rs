@@ -61,7 +61,7 @@ impl LocalMarkers {
         marker: Marker,
     ) -> Result<HandlerResponse<Result<(), ErrorCode>>, ErrorCode> {
         let partition = self.partitions.partition_by_name(image, topic, index);
-        Ok(match markers::write(image, partition, &marker, now_ms())? {
+        Ok(match markers::write(partition, &marker, now_ms())? {
             Write::ByGroupShard => self.groups.write_marker(index, marker),
             Write::Appended(partition, appended) => {
                 let commit = partition.committed(&appended).or_too_few_replicas();

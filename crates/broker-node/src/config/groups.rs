@@ -28,7 +28,7 @@ pub struct GroupsConfig {
     pub load_buffer_bytes: usize,
     /// `offsets.retention.check.interval.ms`.
     pub retention_check_interval: Duration,
-    /// About values that Kafka refuses. They do not stop the start, since earlier releases ignored them.
+    /// About values that Kafka refuses. They do not stop the start.
     pub warnings: Vec<String>,
 }
 

@@ -15,7 +15,7 @@ pub struct QuotasConfig {
     pub burst: Duration,
     /// The same for controller mutations.
     pub mutations_burst: Duration,
-    /// About values that Kafka refuses. They do not stop the start, since earlier releases ignored them.
+    /// About values that Kafka refuses. They do not stop the start.
     pub warnings: Vec<String>,
 }
 

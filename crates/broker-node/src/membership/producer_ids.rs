@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use ottla_cluster::limits::FIRST_PRODUCER_IDS;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::ProducerId;
 use tokio::sync::Mutex;
@@ -32,8 +31,7 @@ impl ProducerIds {
         // The request for the next block may time out. Those that wait for it must not repeat it one after the other.
         let block = tokio::time::timeout(IMPLICIT_LEADER_WAIT_MAX, self.block.lock()).await;
         let mut block = block.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
-        // During a rolling upgrade, an older controller allocates ids that other clusters use too. Such a block is not kept for later.
-        if block.is_empty() || block.start < FIRST_PRODUCER_IDS.start {
+        if block.is_empty() {
             *block = controller.allocate_producer_ids().await?;
         }
         block.next().map(ProducerId).ok_or(ErrorCode::CoordinatorNotAvailable)

@@ -13,7 +13,6 @@ use futures_util::stream::FuturesUnordered;
 use ottla_broker_clients::clock::system_ms;
 use ottla_broker_node::config::effective;
 use ottla_cluster::config::keys::broker::{MIN_INSYNC_REPLICAS, OTTLA_SLOW_BROKER_DETECTION_ENABLE};
-use ottla_cluster::features::{BROKEN_LINKS_LEVEL, BROKER_CONDITIONS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::Resource;
 use ottla_cluster::latency::{PROBE_INTERVAL, ResponseWindow};
 use ottla_cluster::limits::{DEGRADED_ISR_MIN, TIMED_PEERS_MAX};
@@ -54,16 +53,7 @@ impl ConditionMonitor {
     /// Its part of the next heartbeat. Never waits for a disk.
     #[must_use]
     pub fn heartbeat(&self) -> BrokerHeartbeatRequest {
-        let (Partitions { config, logs, replication, .. }, image) =
-            (&*self.partitions, self.partitions.image());
-        let times = BrokerHeartbeatRequest {
-            time_ms: system_ms(),
-            confirmed_time_ms: logs.clock.read().confirmed_ms,
-            ..BrokerHeartbeatRequest::default()
-        };
-        if image.feature(OTTLA_FEATURE) < BROKER_CONDITIONS_LEVEL {
-            return times;
-        }
+        let Partitions { config, logs, replication, .. } = &*self.partitions;
         let round_trip = |(id, window): (&BrokerId, &ResponseWindow)| {
             let median_us = window.median_us(self.started.elapsed())?;
             Some(RoundTrip { broker_id: id.0, median_us, ..RoundTrip::default() })
@@ -71,12 +61,14 @@ impl ConditionMonitor {
         let round_trips = self.round_trips().iter().filter_map(round_trip).collect();
         let unreached_brokers = replication.links().report(clock::steady_ms());
         BrokerHeartbeatRequest {
+            time_ms: system_ms(),
+            confirmed_time_ms: logs.clock.read().confirmed_ms,
             cordoned_log_dirs: Some(logs.cordoned_ids()),
             sync_us: logs.slowest_sync_us().unwrap_or(0),
             round_trips,
             unreached_brokers,
             min_insync_replicas: MIN_INSYNC_REPLICAS.value_in(&config.fixed).unwrap_or(0),
-            ..times
+            ..BrokerHeartbeatRequest::default()
         }
     }
 
@@ -112,7 +104,6 @@ impl ConditionMonitor {
         let ring = serving.range(me..).chain(serving.range(..me)).map(|(id, _)| *id);
         let mut peers: BTreeSet<BrokerId> = ring.filter(|id| *id != me).take(TIMED_PEERS_MAX).collect();
         let are_timed = logs.slowest_sync_us().is_some()
-            && image.feature(OTTLA_FEATURE) >= BROKER_CONDITIONS_LEVEL
             && image.brokers().count() > DEGRADED_ISR_MIN
             && effective::layers(config, &image, &Resource::Broker(me))
                 .get(OTTLA_SLOW_BROKER_DETECTION_ENABLE);
@@ -148,7 +139,7 @@ impl ConditionMonitor {
                 return Ok(());
             }
             let is_suspect = replication.links().is_suspect(id);
-            if is_suspect && self.partitions.image().feature(OTTLA_FEATURE) >= BROKEN_LINKS_LEVEL {
+            if is_suspect {
                 let request =
                     ReachBrokerRequest { echo: vec![0; LARGE_MESSAGE_BYTES].into(), ..Default::default() };
                 let _: ReachBrokerResponse = client.call(&request, 0).await?;

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_broker_node::limits::START_RETRY_PAUSE;
 use ottla_broker_node::membership::lifecycle::Lifecycle;
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{
     FULL_DIRECTORY, LOST_DIRECTORY, MetadataDelta, MetadataImage, OFFLINE_LOG_DIRECTORY,
 };
@@ -123,7 +122,6 @@ impl DirectoryAssignments {
         let has_others = partition.leader.0 >= 0 && partition.isr != [self.me];
         let own = if self.is_damaged(topic_id, index, known == LOST_DIRECTORY) {
             let is_offline = partition.leader == self.me
-                && image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL
                 && self.topics.get(topic_id)?.partition(index).is_ok_and(|replica| replica.has_failed());
             if is_offline { OFFLINE_LOG_DIRECTORY } else { LOST_DIRECTORY }
         } else if partition.is_leader_offline && partition.leader == self.me {
@@ -253,7 +251,7 @@ mod tests {
     use ottla_partition::partition::OpenLog as _;
     use ottla_partition::{Partition, TopicSettings};
     use ottla_protocol::generated::records::{
-        FeatureLevelRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+        PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
     };
     use ottla_storage::files::faulty::FaultyFiles;
     use ottla_storage::log::{LogConfig, OnDamage};
@@ -371,23 +369,17 @@ mod tests {
         assert_eq!(wanted(&assignments), BTreeMap::new());
         let brokers_changed = [BrokerId(2)].into();
         assignments.update(&image, &MetadataDelta { brokers_changed, ..MetadataDelta::default() });
-        assert_eq!(wanted(&assignments), BTreeMap::from([((TOPIC, 0), LOST_DIRECTORY)]));
+        assert_eq!(wanted(&assignments), BTreeMap::from([((TOPIC, 0), OFFLINE_LOG_DIRECTORY)]));
 
         // Another broker joins during the next report, which the controller may have handled before that.
         let told = assignments.wanted().clone();
         let brokers_changed = [BrokerId(2)].into();
         assignments.update(&image, &MetadataDelta { brokers_changed, ..MetadataDelta::default() });
         assignments.handle_response(&told, &AssignReplicasToDirsResponse::default());
-        assert_eq!(wanted(&assignments), BTreeMap::from([((TOPIC, 0), LOST_DIRECTORY)]));
+        assert_eq!(wanted(&assignments), BTreeMap::from([((TOPIC, 0), OFFLINE_LOG_DIRECTORY)]));
         let told = assignments.wanted().clone();
         assignments.handle_response(&told, &AssignReplicasToDirsResponse::default());
         assert_eq!(wanted(&assignments), BTreeMap::new());
-
-        // A controller that knows of offline leaders is told that this one serves nothing.
-        let (mut image, feature_level) = (image, DISK_CHECKS_LEVEL);
-        let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
-        image.apply(&level.into(), &mut MetadataDelta::default()).unwrap();
-        assert_eq!(assignments.due(&image, TOPIC, 0), Some(OFFLINE_LOG_DIRECTORY));
     }
 
     #[test]

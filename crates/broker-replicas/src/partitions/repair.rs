@@ -1,8 +1,7 @@
 //! Runs the repairs of damaged replicas, and answers those of other brokers. `ottla_partition::repair` makes the decisions; this module
 //! carries its requests.
 //!
-//! Such a request is a Fetch of one partition with [`REPAIR_REPLICA_ID`]. A broker before 0.1.2 takes it for a consumer's, and so
-//! answers with committed records if it leads.
+//! Such a request is a Fetch of one partition with [`REPAIR_REPLICA_ID`].
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -153,17 +152,13 @@ async fn ask(
     };
     let response: FetchResponse = client.call(&request, FETCH_VERSION).await.inspect_err(failed).ok()?;
     let data = response.responses.first()?.partitions.first()?;
-    let first_offset = match ErrorCode::from_code(data.error_code)? {
-        ErrorCode::None => Offset(data.log_start_offset),
-        // Only a broker before 0.1.2 responds with this. It does not say where its log begins.
-        ErrorCode::OffsetOutOfRange => Offset(i64::MAX),
-        code => {
-            tracing::debug!(broker = broker.0, ?code, "a replica cannot help with a repair");
-            return None;
-        }
-    };
+    let code = ErrorCode::from_code(data.error_code)?;
+    if code != ErrorCode::None {
+        tracing::debug!(broker = broker.0, ?code, "a replica cannot help with a repair");
+        return None;
+    }
     Some(ReplicaBatches {
-        first_offset,
+        first_offset: Offset(data.log_start_offset),
         high_watermark: Offset(data.high_watermark),
         end_offset: Offset(data.last_stable_offset.max(data.high_watermark)),
         compaction: CompactionReport {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use ottla_broker_node::config::effective;
-use ottla_cluster::features::{COORDINATOR_FEATURE, OTTLA_FEATURE, PEER_DISK_CHECKS_LEVEL};
+use ottla_cluster::features::COORDINATOR_FEATURE;
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::PartitionKey;
 use ottla_protocol::generated::reach_broker::{ReachBrokerRequest, ReachBrokerResponse};
@@ -62,9 +62,6 @@ pub async fn assess(partitions: &Partitions, hanging: &PartitionKey, voters: Opt
     let dependencies = Dependencies::of(partitions, &image, hanging, voters);
     let mut peers = dependencies.brokers();
     peers.retain(|id| image.serving_epoch(*id).is_some());
-    if image.feature(OTTLA_FEATURE) < PEER_DISK_CHECKS_LEVEL {
-        return dependencies.takeover_by(&peers);
-    }
     let ask = |id| async move { (id, timeout(DISK_CHECK_MAX, ask_for_check(partitions, id)).await) };
     let mut responses: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
     let (mut working, mut takeover) = (BTreeSet::new(), Takeover::Impossible);

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 
-use ottla_cluster::features::{OTTLA_FEATURE, SCHEMAS_LEVEL};
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse, RegistryFetch};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_registry::{Record, TOPIC};
@@ -17,7 +16,7 @@ use crate::limits::{
     REGISTRY_FENCED_IDS_WAIT_MAX, REGISTRY_IDS_WAIT_MAX, REGISTRY_RESERVATIONS_MAX, REGISTRY_WRITE_MAX,
 };
 
-/// As the offset of a fetch, it asks any broker for a [`Report`] in JSON. Brokers of 0.1.0 answer that they do not lead.
+/// As the offset of a fetch, it asks any broker for a [`Report`] in JSON.
 pub(super) const SEEN_IDS: i64 = -1;
 
 /// The leader epoch that a broker knows, and the highest id of each context that it has seen.
@@ -110,7 +109,6 @@ impl SchemaRegistry {
         let questions: Vec<_> = image
             .brokers()
             .filter(|it| it.id.0 != self.partitions.config.node_id)
-            .filter(|it| it.features.get(OTTLA_FEATURE).is_some_and(|(_, highest)| *highest >= SCHEMAS_LEVEL))
             .filter(|it| !self.seen().asked.contains(&(leader_epoch, it.id, it.fenced)))
             .map(|it| (it.id, it.fenced, self.queues.ask(it.id, Question(request.clone()))))
             .collect();
@@ -119,14 +117,12 @@ impl SchemaRegistry {
             let wait = if is_fenced { REGISTRY_FENCED_IDS_WAIT_MAX } else { REGISTRY_IDS_WAIT_MAX };
             let response = timeout_at(began + wait, answer).await.ok().flatten();
             self.led_at(position)?;
-            let is_heard = match response.map(|it| serde_json::from_slice::<Report>(&it.body)) {
-                Some(Ok((known_epoch, highest))) => {
+            let is_heard = match response.and_then(|it| serde_json::from_slice::<Report>(&it.body).ok()) {
+                Some((known_epoch, highest)) => {
                     self.seen_in(topic_id).raise(highest);
                     // Otherwise it may yet read more from the previous leader.
                     known_epoch >= leader_epoch.0
                 }
-                // It is too old to tell.
-                Some(Err(_)) => true,
                 None if is_fenced => false,
                 None => {
                     let why =

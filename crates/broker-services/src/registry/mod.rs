@@ -28,7 +28,6 @@ use ottla_broker_coordination::peers::{Peers, Queues};
 use ottla_broker_coordination::shards::groups::Groups;
 use ottla_broker_node::membership::controller_client::ControllerClient;
 use ottla_broker_replicas::partitions::Partitions;
-use ottla_cluster::features::{OTTLA_FEATURE, RULE_SETS_LEVEL};
 use ottla_process::audit::{Audit, ClientIdentity};
 use ottla_protocol::generated::ErrorCode;
 use ottla_registry::{Call, Freshness, Operation, Outcome, Registry, Response, TOPIC};
@@ -53,10 +52,6 @@ pub enum Unavailable {
     Store(String),
     #[error("the change is not confirmed by the leader of the topic {TOPIC}, but may have been stored")]
     Unconfirmed,
-    #[error(
-        "broker {0} leads the topic {TOPIC}, and its version of Ottla would drop the rule set: upgrade it, and try again"
-    )]
-    OldLeader(i32),
 }
 
 impl Unavailable {
@@ -64,7 +59,6 @@ impl Unavailable {
         let code = match self {
             Self::Partitions(_) | Self::Store(_) => 50001,
             Self::Unconfirmed => 50002,
-            Self::OldLeader(_) => 50003,
             Self::NoLeader => 50004,
         };
         Response::error(code, self)
@@ -222,10 +216,9 @@ impl SchemaRegistry {
         let (this, asked) = (self.clone(), parsed.clone());
         let decide = move || {
             let (config, image) = (this.partitions.config.clone(), this.partitions.image());
-            let gives_former_guids = image.feature(OTTLA_FEATURE) < RULE_SETS_LEVEL;
             let rights = ClientRights::new(config, image, asked.request.client.clone());
             let (cluster_id, read_only) = (&*this.cluster_id, read_only.as_deref());
-            let call = Call { rights: &rights, cluster_id, read_only, gives_former_guids };
+            let call = Call { rights: &rights, cluster_id, read_only };
             (registry.answer(&asked.operation, &call), rights)
         };
         if parsed.operation.is_costly() {

@@ -1,7 +1,6 @@
 //! What brokers ask each other about the registry, all by CallRegistry: so they need no right but ClusterAction.
 
 use ottla_broker_coordination::peers::Item;
-use ottla_cluster::features::{OTTLA_FEATURE, SCHEMAS_LEVEL};
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse};
 use ottla_protocol::generated::{ApiKey, ErrorCode};
 use ottla_protocol::ids::BrokerId;
@@ -20,13 +19,6 @@ impl SchemaRegistry {
     ) -> Result<Option<CallRegistryResponse>, Unavailable> {
         if broker.0 < 0 {
             return Err(Unavailable::NoLeader);
-        }
-        // It would close the connection at each attempt.
-        let levels =
-            self.partitions.image().broker(broker).and_then(|it| it.features.get(OTTLA_FEATURE).copied());
-        if levels.is_some_and(|(_, highest)| highest < SCHEMAS_LEVEL) {
-            let why = format!("broker {} runs a version without a schema registry: upgrade it", broker.0);
-            return Err(Unavailable::Store(why));
         }
         let mut images = self.controller.images();
         let replaced = async {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use ottla_broker_coordination::shards::groups::partition_in;
 use ottla_cluster::config::keys::topic;
-use ottla_cluster::features::{OTTLA_FEATURE, SCHEMAS_LEVEL};
 use ottla_cluster::image::{MetadataImage, Resource, TopicImage};
 use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_protocol::generated::ErrorCode;
@@ -23,10 +22,11 @@ use crate::service_topic;
 const TOPIC_RESOURCE: i8 = 2;
 
 /// With these no id that was given is lost, whatever the brokers' defaults are.
-const SETTINGS: [(&str, &str); 3] = [
+const SETTINGS: [(&str, &str); 4] = [
     (topic::CLEANUP_POLICY.name, "compact"),
     (topic::OTTLA_DURABILITY.name, "durable"),
     (topic::UNCLEAN_LEADER_ELECTION_ENABLE.name, "false"),
+    (topic::OTTLA_DELETION_PROTECTION.name, "true"),
 ];
 
 impl SchemaRegistry {
@@ -138,11 +138,9 @@ fn lacking(image: &MetadataImage) -> Vec<(&'static str, &'static str)> {
     if set.get(topic::OTTLA_DELETION_PROTECTION.name).is_some() && !image.is_protected(TOPIC) {
         return Vec::new();
     }
-    let protection = (image.feature(OTTLA_FEATURE) >= SCHEMAS_LEVEL)
-        .then_some((topic::OTTLA_DELETION_PROTECTION.name, "true"));
     let is_lacking =
         |(key, value): &(&str, &str)| !set.get(*key).is_some_and(|set| set.eq_ignore_ascii_case(value));
-    SETTINGS.into_iter().chain(protection).filter(is_lacking).collect()
+    SETTINGS.into_iter().filter(is_lacking).collect()
 }
 
 fn check(code: i16, message: Option<&Str>) -> Result<(), Unavailable> {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_replicas::disks::slow::write_turn;
-use ottla_cluster::features::{OTTLA_FEATURE, RULE_SETS_LEVEL};
 use ottla_partition::PartitionError;
 use ottla_process::audit::{Changes, ClientIdentity, PendingChange, Resource};
 use ottla_protocol::generated::call_registry::{CallRegistryRequest, CallRegistryResponse, ForwardedCall};
@@ -31,10 +30,9 @@ impl SchemaRegistry {
     ) -> Result<Response, Unavailable> {
         // A deletion that is repeated would say that nothing is found, or delete the next version.
         let may_repeat = parsed.request.method == "POST";
-        let writes_rules = decided.as_ref().is_some_and(|(_, outcome)| outcome.writes_rules);
         let (end, mut is_unconfirmed) = (Instant::now() + REGISTRY_RETRIES_MAX, false);
         loop {
-            match self.write_once(parsed, decided.take(), writes_rules).await {
+            match self.write_once(parsed, decided.take()).await {
                 Err(Unavailable::Unconfirmed) if may_repeat => is_unconfirmed = true,
                 Err(Unavailable::NoLeader) => {}
                 // The earlier attempt may have stored it.
@@ -52,7 +50,6 @@ impl SchemaRegistry {
         self: &Arc<Self>,
         parsed: &Arc<Parsed>,
         decided: Option<Decision>,
-        writes_rules: bool,
     ) -> Result<Response, Unavailable> {
         if self.topic().await?.is_none() {
             if let Some(why) = self.read_only().await? {
@@ -64,20 +61,10 @@ impl SchemaRegistry {
         if leader.0 == self.partitions.config.node_id {
             return self.write_as_leader(parsed, decided).await;
         }
-        if writes_rules && !self.keeps_rules(leader) {
-            return Err(Unavailable::OldLeader(leader.0));
-        }
         let response = self.forward(&parsed.request, leader).await?;
         // For validation, which does not catch up with deletions. The change is stored whether this succeeds or not.
         self.latest().await.ok();
         Ok(response)
-    }
-
-    /// One that is not registered cannot be reached anyway.
-    fn keeps_rules(&self, broker: BrokerId) -> bool {
-        self.partitions.image().broker(broker).is_none_or(|it| {
-            it.features.get(OTTLA_FEATURE).is_some_and(|(_, highest)| *highest >= RULE_SETS_LEVEL)
-        })
     }
 
     async fn forward(&self, request: &Request, leader: BrokerId) -> Result<Response, Unavailable> {
@@ -112,9 +99,7 @@ impl SchemaRegistry {
             Ok(response) => Ok(Some(response)),
             Err(Unavailable::NoLeader) => Err(ErrorCode::NotLeaderOrFollower),
             Err(Unavailable::Unconfirmed) => Ok(None),
-            Err(why @ (Unavailable::Partitions(_) | Unavailable::Store(_) | Unavailable::OldLeader(_))) => {
-                Ok(Some(self.give_up(&why)))
-            }
+            Err(why @ (Unavailable::Partitions(_) | Unavailable::Store(_))) => Ok(Some(self.give_up(&why))),
         }
     }
 

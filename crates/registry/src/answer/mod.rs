@@ -17,7 +17,6 @@ use ottla_schema::SchemaType;
 use serde_json::json;
 
 use crate::cache::Parsed;
-use crate::config::Config;
 use crate::definition::Version;
 use crate::limits::{Limit, PARSED_BYTES_MAX, SUBJECT_BYTES_MAX};
 use crate::operation::{Operation, Route};
@@ -35,8 +34,6 @@ pub struct Call<'a> {
     pub cluster_id: &'a str,
     /// Why nothing may be written now. It is the message of whatever would have written, and modes are told as READONLY.
     pub read_only: Option<&'a str>,
-    /// Brokers of Ottla 0.1.0 may still be asked, whose GUIDs do not cover rule sets.
-    pub gives_former_guids: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -47,8 +44,6 @@ pub struct Outcome {
     pub records: Vec<Record>,
     /// The one that refused, for the host to count and log.
     pub limit: Option<Limit>,
-    /// The records store or remove rules, which Ottla 0.1.0 would leave out if it had to decide.
-    pub writes_rules: bool,
 }
 
 impl Registry {
@@ -56,27 +51,18 @@ impl Registry {
         let answering =
             Answering { registry: self, call, query: &operation.query, parsed_bytes: Cell::new(0) };
         let outcome = answering.route(&operation.route).and_then(|(response, changes)| {
-            let writes_rules = changes.iter().any(|change| self.changes_rules(change));
             let records = match call.read_only {
                 _ if changes.is_empty() => Vec::new(),
                 Some(reason) => return Err(Code::NotPermitted.because(reason)),
                 None => batch::records(self, changes)?,
             };
-            Ok(Outcome { response, records, limit: None, writes_rules })
+            Ok(Outcome { response, records, limit: None })
         });
         outcome.unwrap_or_else(|refusal| Outcome {
             limit: refusal.limit,
             response: refusal.into(),
             records: Vec::new(),
-            writes_rules: false,
         })
-    }
-
-    fn changes_rules(&self, change: &Change) -> bool {
-        if let Change::Config(scope, new) = change {
-            return new.rule_sets() != self.configs.get(scope).map_or([None, None], Config::rule_sets);
-        }
-        matches!(change, Change::Schema(new) if !new.is_deleted && new.source().rule_set.is_some())
     }
 }
 

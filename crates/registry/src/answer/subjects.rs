@@ -53,9 +53,8 @@ impl<'a> Answering<'a> {
                 format!("the list has more than {LIST_BYTES_MAX} bytes; page it with `offset` and `limit`");
             return Err(Refusal::beyond(Limit::Bytes, message));
         }
-        let views = versions
-            .into_iter()
-            .map(|it| View { aliases: aliases.get(it.subject()), ..View::of(it, self.guid_of(it)) });
+        let views =
+            versions.into_iter().map(|it| View { aliases: aliases.get(it.subject()), ..View::of(it) });
         Ok(Response::of(&views.collect::<Vec<_>>()))
     }
 
@@ -157,7 +156,7 @@ mod tests {
             let (place, definition) = (Place::new(&Subject::parse("a"), number), Arc::clone(&definition));
             registry.change(Change::Schema(Version { place, id: 1, is_deleted: false, definition })).unwrap();
         }
-        let call = Call { rights: &AllRights, cluster_id: "", read_only: None, gives_former_guids: false };
+        let call = Call { rights: &AllRights, cluster_id: "", read_only: None };
         let get = |target| registry.answer(&Operation::parse("GET", target, None, b"").unwrap(), &call);
         assert_eq!(get("/schemas").limit, Some(Limit::Bytes));
         assert_eq!(get("/schemas?offset=1000").response.status, 200);

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use ottla_schema::wire::Guid;
 use serde::Serialize;
 
 use super::Answering;
@@ -34,11 +33,11 @@ pub(super) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn of(version: &'a Version, guid: Guid) -> Self {
+    pub(super) fn of(version: &'a Version) -> Self {
         Self {
             place: Some(&version.place),
             id: Some(version.id),
-            guid: guid.to_string(),
+            guid: version.definition.guid.to_string(),
             source: Cow::Borrowed(version.source()),
             deleted: Some(version.is_deleted),
             max_id: None,
@@ -53,21 +52,9 @@ impl<'a> View<'a> {
 }
 
 impl Answering<'_> {
-    /// A former GUID is given only if it leads to the same rules: records keep it for good.
-    pub(super) fn guid_of(&self, version: &Version) -> Guid {
-        let present = version.definition.guid;
-        let leads_here =
-            |guid: &Guid| self.registry.meant_by(*guid).next().is_none_or(|it| it.definition.guid == present);
-        version
-            .definition
-            .former_guid
-            .filter(|guid| self.call.gives_former_guids && leads_here(guid))
-            .unwrap_or(present)
-    }
-
     /// In the `format` and `referenceFormat` of the query.
     pub(super) fn view<'v>(&self, version: &'v Version) -> Result<View<'v>, Refusal> {
-        let mut view = View::of(version, self.guid_of(version));
+        let mut view = View::of(version);
         if let Some(format) = self.query.format() {
             let invalid = |error| Refusal::of_schema(&version.place, error);
             if format.eq_ignore_ascii_case("resolved") {

@@ -5,8 +5,7 @@ use std::collections::HashMap;
 use ottla_registry::{AllRights, Call, Limits, Operation, Outcome, Record, Registry, Rights, Unreadable};
 use serde_json::{Value, json};
 
-pub const ANYBODY: Call<'static> =
-    Call { rights: &AllRights, cluster_id: "cluster", read_only: None, gives_former_guids: false };
+pub const ANYBODY: Call<'static> = Call { rights: &AllRights, cluster_id: "cluster", read_only: None };
 
 #[derive(Default)]
 pub struct Host {
@@ -44,7 +43,7 @@ impl Host {
         let operation = match Operation::parse(method, target, content_type, body.as_bytes()) {
             Ok(operation) => operation,
             Err(response) => {
-                return Outcome { response, records: Vec::new(), limit: None, writes_rules: false };
+                return Outcome { response, records: Vec::new(), limit: None };
             }
         };
         let outcome = self.registry.answer(&operation, call);

@@ -1,10 +1,9 @@
 //! Rule sets: how they are stored and inherited, and their part in the GUID.
 
-use ottla_registry::Call;
 use ottla_schema::wire::SchemaId;
 use serde_json::{Value, json};
 
-use crate::host::{ANYBODY, Host, record, with};
+use crate::host::{Host, record, with};
 
 /// MD5 of `"int"`, and of that with the rule set `mask` in Confluent's order.
 const PLAIN: &str = "ef524ea1-b91e-7317-3d93-8ade36c1db32";
@@ -104,34 +103,10 @@ fn the_guid_covers_the_rules_and_the_former_one_still_resolves() {
         assert_eq!(host.get(&format!("/schemas/guids/{guid}/ids")), json!([{"context": ".", "id": 1}]));
         assert!(host.registry.find(SchemaId::Guid(guid.parse().unwrap()), "a").unwrap().is_in("a"));
     }
-    let upgrading = Call { gives_former_guids: true, ..ANYBODY };
-    let shown = |host: &mut Host| host.send(&upgrading, "GET /schemas/ids/1", None, "").response.body;
-    assert!(shown(&mut host).contains(PLAIN));
 
     assert_eq!(host.register("b", json!({"schema": "\"int\""})), 2);
     assert_eq!(host.get(&format!("/schemas/guids/{PLAIN}"))["ruleSet"], Value::Null);
     assert_eq!(host.get(&format!("/schemas/guids/{PLAIN}/ids")), json!([{"context": ".", "id": 2}]));
-    assert!(shown(&mut host).contains(MASKED), "the former GUID would lead to other rules");
-}
-
-#[test]
-fn an_outcome_tells_whether_it_writes_rules() {
-    let mut host = Host::default();
-    for (request, body, writes_rules) in [
-        ("POST /subjects/a/versions", json!({"schema": "\"int\""}), false),
-        ("POST /subjects/a/versions", masked_int(), true),
-        ("POST /subjects/a/versions", json!({"schema": "\"long\""}), true),
-        ("DELETE /subjects/a/versions/3", Value::Null, false),
-        ("PUT /config", json!({"defaultRuleSet": rules(&["mask"])}), true),
-        ("PUT /config", json!({"compatibility": "NONE"}), false),
-        ("PUT /config", json!({"defaultRuleSet": null}), true),
-    ] {
-        assert_eq!(
-            host.send(&ANYBODY, request, None, &body.to_string()).writes_rules,
-            writes_rules,
-            "{body}"
-        );
-    }
 }
 
 #[test]

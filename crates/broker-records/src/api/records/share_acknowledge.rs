@@ -85,8 +85,6 @@ impl Requester {
             let (code, text) = refusal(ResourceType::Group);
             return Err(Refusal { code, text: Some(Str::from_static(text)) });
         }
-        let served = self.state.groups.check_type(&self.image, "share");
-        served.map_err(|text| Refusal { code: ErrorCode::UnsupportedVersion, text: Some(text) })?;
         let member_id =
             member_id.filter(|id| !id.is_empty()).ok_or(Refusal::invalid("the member id is empty"))?;
         Ok((group_id, member_id))

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use ottla_broker_node::config::effective::DynamicConfig;
 use ottla_cluster::clock_guard::SavedGuard;
-use ottla_cluster::features::{CLOCK_DELAYS_LEVEL, OTTLA_FEATURE};
 use ottla_storage::checkpoint::{read_whole, write_atomically};
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::remove_if_there;
@@ -41,14 +40,12 @@ pub(super) async fn run(partitions: Arc<Partitions>, stop: CancellationToken) {
     let (mut stored, mut has_warned): (Option<Option<SavedGuard>>, _) = (None, false);
     loop {
         let is_stopping = stop.run_until_cancelled(tokio::time::sleep(CHECK_PERIOD)).await.is_none();
-        let is_finalized = partitions.image().feature(OTTLA_FEATURE) >= CLOCK_DELAYS_LEVEL;
-        partitions.logs.clock.set_peers_delay_deletion(is_finalized);
         let is_due = match (partitions.logs.clock.save(), stored) {
             (Some(saved), Some(Some(stored))) => saved.supersedes(stored),
             (None, Some(None)) => false,
             _ => true,
         };
-        if is_due && is_finalized {
+        if is_due {
             let partitions = partitions.clone();
             let result = tokio::task::spawn_blocking(move || store(&partitions)).await;
             let result = result.unwrap_or_else(|panic| Err(io::Error::other(panic)));

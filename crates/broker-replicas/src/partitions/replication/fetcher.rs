@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_cluster::features::{FETCH_LANES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::links::Traffic;
 use ottla_partition::sessions::follower::{FollowerSession, Notice};
 use ottla_partition::sessions::lanes::{BULK_LANES_MAX, Lane, LaneCommand, LaneEvent};
@@ -98,11 +97,9 @@ impl Fetcher {
             () = self.shared.started.cancelled() => {}
             () = stop.cancelled() => return,
         }
-        let mut has_lanes = false;
         loop {
-            has_lanes = has_lanes || self.shared.image.borrow().feature(OTTLA_FEATURE) >= FETCH_LANES_LEVEL;
             // Only this lane becomes more patient with a slow leader, so it fetches everything itself after a timeout.
-            self.session.allow_lanes((has_lanes && self.silences == 0).then(bulk_lanes));
+            self.session.allow_lanes((self.silences == 0).then(bulk_lanes));
             self.take_changes();
             if self.session.is_empty() {
                 self.shared.links().handle_fetching_ended(self.leader);

@@ -7,7 +7,6 @@ use ottla_broker_records::api::request::Context;
 use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::disks::logs::absolute;
 use ottla_broker_replicas::limits::PREFERRED_DIRECTORIES_MAX;
-use ottla_cluster::features::{DIRECTORY_MOVES_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::topic_name::validate_topic_name;
 use ottla_partition::PartitionKey;
@@ -84,19 +83,13 @@ fn assign(
     // A replica to which nothing was written may have no directory yet.
     let only_one = (logs.directory_count() == 1).then_some(0);
     let replica = state.partitions.partition(topic, index).ok();
-    let Some(present) = replica.and_then(|_| logs.directory_of(&key).or(only_one)) else {
+    if replica.and_then(|_| logs.directory_of(&key).or(only_one)).is_none() {
         logs.prefer(&key, place);
         // Kafka's tool asks again until the replica has arrived.
         return Ok(ErrorCode::ReplicaNotAvailable);
-    };
+    }
     if logs.failed_directory_of(&key).is_some() {
         return Ok(ErrorCode::KafkaStorageError);
-    }
-    if present != place && image.feature(OTTLA_FEATURE) < DIRECTORY_MOVES_LEVEL {
-        let why = format!(
-            "that needs level {DIRECTORY_MOVES_LEVEL} of {OTTLA_FEATURE}: run ottla cluster upgrade, or write \"any\" in the log_dirs of the reassignment"
-        );
-        return Err((ErrorCode::InvalidRequest, why));
     }
     let requested = logs.request_move(&key, place).map(|()| ErrorCode::None);
     requested.map_err(|error| (ErrorCode::KafkaStorageError, error.to_string()))

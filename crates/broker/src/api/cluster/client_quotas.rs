@@ -1,8 +1,7 @@
 //! DescribeClientQuotas and AlterClientQuotas (KIP-546).
 
 use ottla_broker_records::api::request::Context;
-use ottla_cluster::quotas::{check_quotas_level, describe_client_quotas};
-use ottla_coordinator::ErrorResponse as _;
+use ottla_cluster::quotas::describe_client_quotas;
 use ottla_protocol::generated::alter_client_quotas::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use ottla_protocol::generated::describe_client_quotas::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse,
@@ -16,9 +15,5 @@ pub(crate) fn describe(
 }
 
 pub(crate) async fn alter(context: Context, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
-    // During an upgrade the controller may be too old to know the request, and could not say what to do.
-    if let Err((code, text)) = check_quotas_level(&context.state.image()) {
-        return request.error_response(code, Some(text.into()));
-    }
     context.controller().decide(&request).await
 }

@@ -20,7 +20,6 @@ use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::partitions::tiering::NO_BUCKET;
 use ottla_broker_replicas::partitions::{Partitions, repair};
 use ottla_cluster::acl::{Operation, ResourceType};
-use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::field_values::broker_problem;
 use ottla_protocol::generated::explain_broker::{
@@ -89,11 +88,6 @@ fn with_bucket_problem(
             has_tiered_replicas(partitions).then(|| Str::from_static(NO_BUCKET));
         return HandlerResponse::Now(response);
     };
-    if partitions.image().feature(OTTLA_FEATURE) < BUCKET_OWNER_LEVEL {
-        let warning =
-            format!("clones and restored disks are not detected below {OTTLA_FEATURE} {BUCKET_OWNER_LEVEL}");
-        response.remote_storage_warning = Some(warning.into());
-    }
     HandlerResponse::Later(Box::pin(async move {
         response.remote_storage_problem =
             remote.problem().await.or_else(|| remote.unreadable.problem()).map(Str::from);

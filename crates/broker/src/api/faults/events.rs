@@ -131,7 +131,7 @@ async fn forward(state: &State, broker: BrokerId, request: &ManageFaultsRequest)
     if request.forwarded {
         return Err(ErrorCode::NotCoordinator.into());
     }
-    let silent = format!("the coordinator, broker {}, does not answer, or is too old for faults", broker.0);
+    let silent = format!("the coordinator, broker {}, does not answer", broker.0);
     let response = state.faults.ask(broker, request.clone()).await;
     let response = response.ok_or_else(|| Refusal::new(ErrorCode::BrokerNotAvailable, silent))?;
     match code_of(response.error_code) {
@@ -158,7 +158,7 @@ async fn move_leader(state: &State, name: &Str, partition: i32) -> Begun {
     let topics = response.replica_election_results;
     let results: Vec<_> = topics.into_iter().flat_map(|topic| topic.partition_result).collect();
     match results.first() {
-        None => Err(Refusal::new(ErrorCode::UnsupportedVersion, "the controller is too old to move leaders")),
+        None => Err(code_of(response.error_code).into()),
         Some(first) if results.iter().all(|result| result.error_code != 0) => {
             Err(Refusal { code: code_of(first.error_code), message: first.error_message.clone() })
         }

@@ -38,7 +38,7 @@ pub(crate) fn failed(group_id: Str, code: ErrorCode, error_message: Option<Str>)
 
 fn describe(state: &State, group_id: &Str) -> DescribedGroup {
     let image = state.image();
-    if let Err(why) = state.groups.check_type(&image, "consumer") {
+    if let Err(why) = state.groups.check_type("consumer") {
         return failed(group_id.clone(), ErrorCode::UnsupportedVersion, Some(why));
     }
     let shard = state.groups.shard_of(&image, group_id);

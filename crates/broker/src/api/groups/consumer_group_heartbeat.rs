@@ -32,7 +32,7 @@ pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
     raw.respond(|context, request: ConsumerGroupHeartbeatRequest| {
         let state = &context.state;
         state.observations.group(context.connection.id(), &request.group_id);
-        if let Err(why) = state.groups.check_type(&state.image(), "consumer") {
+        if let Err(why) = state.groups.check_type("consumer") {
             return HandlerResponse::Now(failed(ErrorCode::UnsupportedVersion, Some(why)));
         }
         let heartbeat = Heartbeat { context: context.clone(), rights, client, request };

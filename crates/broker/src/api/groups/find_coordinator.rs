@@ -65,15 +65,15 @@ fn handle_with(
     let (state, connection, version) = (&context.state, &context.connection, context.version);
     let placement: Placement = match request.key_type {
         GROUP => (OFFSETS_TOPIC, groups::partition_in),
-        TRANSACTION if transactions::are_served(&state.image()) => {
-            (TRANSACTIONS_TOPIC, transactions::partition_in)
-        }
-        SHARE if version >= SHARE_SINCE && share_state::are_served(&state.image()) => {
-            (SHARE_STATE_TOPIC, share_state::partition_in)
-        }
+        TRANSACTION => (TRANSACTIONS_TOPIC, transactions::partition_in),
+        SHARE if version >= SHARE_SINCE => (SHARE_STATE_TOPIC, share_state::partition_in),
         key_type => {
-            let (code, text) = why_not(key_type, version);
-            return HandlerResponse::Now(answer(request, version, |key| refused(key, code, Some(text))));
+            let text = match key_type {
+                SHARE => "keys of share partitions need version 6 of FindCoordinator",
+                _ => "the key type must be 0 (group), 1 (transaction) or 2 (share)",
+            };
+            let refuse = |key| refused(key, ErrorCode::InvalidRequest, Some(text));
+            return HandlerResponse::Now(answer(request, version, refuse));
         }
     };
     if request.key_type == GROUP {
@@ -91,33 +91,6 @@ fn handle_with(
             find(state, &image, &leaders, &endpoints, placement, key)
         }))
     })
-}
-
-/// Error for key types that are not served. librdkafka's transactional producers, which use version 2, fail permanently only if an
-/// authorization is missing: after other codes they retry until `init_transactions` times out without a reason. Java's producers, which
-/// send several keys, fail after any of these codes, and show the text unless the code is that of a missing authorization.
-fn why_not(key_type: i8, version: i16) -> (ErrorCode, &'static str) {
-    match key_type {
-        TRANSACTION => {
-            let code = if version >= BATCHED_SINCE {
-                ErrorCode::InvalidRequest
-            } else {
-                ErrorCode::TransactionalIdAuthorizationFailed
-            };
-            (
-                code,
-                "transactions need a higher level of ottla.version: upgrade all nodes, then run `ottla cluster upgrade`",
-            )
-        }
-        SHARE if version < SHARE_SINCE => {
-            (ErrorCode::InvalidRequest, "keys of share partitions need version 6 of FindCoordinator")
-        }
-        SHARE => (
-            ErrorCode::InvalidRequest,
-            "share groups need a higher level of ottla.version: upgrade all nodes, then run `ottla cluster upgrade`",
-        ),
-        _ => (ErrorCode::InvalidRequest, "the key type must be 0 (group), 1 (transaction) or 2 (share)"),
-    }
 }
 
 fn answer(

@@ -41,7 +41,7 @@ pub(crate) fn handle(
 
 fn describe(state: &State, group_id: &Str) -> DescribedGroup {
     let image = state.image();
-    if let Err(why) = state.groups.check_type(&image, "streams") {
+    if let Err(why) = state.groups.check_type("streams") {
         return failed(group_id.clone(), ErrorCode::UnsupportedVersion, Some(why));
     }
     if group_id.is_empty() {

@@ -30,7 +30,7 @@ use crate::api::topics::create_topics::create_on_the_way;
 pub(crate) fn serve(raw: RawRequest<'_>) -> Result<server::Reply, String> {
     let (client, rights) = (shards::client(raw.client_id, raw.connection), raw.call.rights);
     raw.respond(|context, request: StreamsGroupHeartbeatRequest| {
-        if let Err(why) = context.state.groups.check_type(&context.state.image(), "streams") {
+        if let Err(why) = context.state.groups.check_type("streams") {
             return HandlerResponse::Now(failed(ErrorCode::UnsupportedVersion, Some(why)));
         }
         let group_id = request.group_id.clone();

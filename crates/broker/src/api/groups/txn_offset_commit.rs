@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use ottla_broker_coordination::handler_response::HandlerResponse;
-use ottla_broker_coordination::shards::transactions::are_served;
 use ottla_broker_coordination::transactions::codes::CodesSince;
 use ottla_broker_records::api::state::State;
 use ottla_cluster::transactions::{Producer, TransactionVersion};
@@ -42,9 +41,7 @@ pub(crate) fn handle(
     let protocol = if version >= V2_SINCE { TransactionVersion::V2 } else { TransactionVersion::V1 };
     let transactional_id = request.transactional_id.clone();
     let committed = commit_existing(&image, as_commit(request), version >= TOPIC_IDS_SINCE, |request| {
-        // Retriable: this broker's metadata may be older than those of the transaction's coordinator.
-        let served = if are_served(&image) { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) };
-        let shard = match served.and_then(|()| state.groups.shard_of(&image, &request.group_id)) {
+        let shard = match state.groups.shard_of(&image, &request.group_id) {
             Ok(shard) => shard,
             Err(code) => return HandlerResponse::Now(Err(code)),
         };

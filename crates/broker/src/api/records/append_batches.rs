@@ -15,7 +15,6 @@ use ottla_broker_records::api::records::produce::NOT_IN_TIME;
 use ottla_broker_records::api::request::{RawRequest, decode};
 use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::disks::slow::{ReadTurn, blocking, write_turn};
-use ottla_cluster::features::check_copies_level;
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::append::Appended;
 use ottla_partition::copied::CopiedBatches;
@@ -87,7 +86,6 @@ fn find_partition(
     image: &MetadataImage,
     request: &AppendBatchesRequest,
 ) -> Result<Arc<Partition>, Refusal> {
-    check_copies_level(image).map_err(|(code, text)| Refusal(code, Some(text)))?;
     let topic = image.topic_by_id(&request.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
     // An open partition cannot tell a claim that has ended from one that it has not heard of yet.
     match &topic.copy {

@@ -15,7 +15,7 @@ use ottla_protocol::generated::alter_share_group_offsets::{
 };
 use ottla_protocol::ids::Uuid;
 
-use super::{UNKNOWN_PARTITION, check_served, denied};
+use super::{UNKNOWN_PARTITION, denied};
 use crate::api::guard::{Guarded, Verdict, take_out};
 
 pub(crate) fn handle(
@@ -24,9 +24,6 @@ pub(crate) fn handle(
     request: AlterShareGroupOffsetsRequest,
     _version: i16,
 ) -> HandlerResponse<AlterShareGroupOffsetsResponse> {
-    if let Err(refusal) = check_served(state) {
-        return HandlerResponse::Now(refused(refusal));
-    }
     let image = state.image();
     let id_of = |name: &str| image.topic_by_name(name).map_or(Uuid::ZERO, |topic| topic.id);
     let topics: Vec<_> = request.topics.into_iter().map(|topic| (id_of(&topic.topic_name), topic)).collect();

@@ -14,7 +14,7 @@ use ottla_protocol::generated::delete_share_group_offsets::{
 use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 
-use super::{UNKNOWN_PARTITION, check_served, denied};
+use super::{UNKNOWN_PARTITION, denied};
 use crate::api::guard::{Guarded, Verdict, take_out};
 
 pub(crate) fn handle(
@@ -23,9 +23,6 @@ pub(crate) fn handle(
     request: DeleteShareGroupOffsetsRequest,
     _version: i16,
 ) -> HandlerResponse<DeleteShareGroupOffsetsResponse> {
-    if let Err(refusal) = check_served(state) {
-        return HandlerResponse::Now(refused(refusal));
-    }
     let image = state.image();
     let id_of = |name: &str| image.topic_by_name(name).map(|topic| topic.id);
     let topics: Vec<_> =

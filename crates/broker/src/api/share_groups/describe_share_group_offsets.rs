@@ -24,7 +24,7 @@ use ottla_protocol::ids::Uuid;
 use ottla_protocol::wire::Str;
 use tokio::time::Instant;
 
-use super::{check_served, denied};
+use super::denied;
 use crate::api::guard::{Guarded, Verdict, take_out};
 
 /// First version with the lag.
@@ -61,7 +61,6 @@ pub(crate) fn handle(
 }
 
 fn outline(state: &State, asked: DescribeShareGroupOffsetsRequestGroup) -> Result<Outline, Refusal> {
-    check_served(state)?;
     let (image, group_id) = (state.image(), asked.group_id);
     let stored = state
         .groups

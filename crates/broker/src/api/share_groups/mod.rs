@@ -6,22 +6,13 @@ pub(crate) mod describe_share_group_offsets;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
 
-use ottla_broker_records::api::state::State;
 use ottla_cluster::acl::ResourceType;
 use ottla_groups::Refusal;
-use ottla_protocol::generated::ErrorCode;
 
 use crate::api::guard::refusal;
 
 /// Kafka's text, which its tools print.
 const UNKNOWN_PARTITION: &str = "This server does not host this topic-partition.";
-
-fn check_served(state: &State) -> Result<(), Refusal> {
-    state
-        .groups
-        .check_type(&state.image(), "share")
-        .map_err(|text| Refusal::new(ErrorCode::UnsupportedVersion, text))
-}
 
 fn denied(kind: ResourceType) -> Refusal {
     let (code, text) = refusal(kind);

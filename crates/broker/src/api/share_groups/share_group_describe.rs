@@ -17,7 +17,7 @@ use ottla_protocol::generated::share_group_describe::{
 };
 use ottla_protocol::wire::Str;
 
-use super::{check_served, denied};
+use super::denied;
 use crate::api::guard::{Guarded, Verdict, take_out};
 
 /// Responds immediately. A group that is named repeatedly is described once.
@@ -40,7 +40,6 @@ pub(crate) fn handle(
 }
 
 fn describe(state: &State, group_id: &Str) -> Result<DescribedGroup, Refusal> {
-    check_served(state)?;
     let image = state.image();
     Ok(state
         .groups

@@ -12,7 +12,7 @@ use ottla_protocol::generated::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 
-use super::{check_served, denied};
+use super::denied;
 use crate::api::guard::{Guarded, Verdict};
 use crate::limits::SHARE_JOIN_WAIT_MAX;
 
@@ -23,9 +23,6 @@ pub(crate) fn handle(
     request: ShareGroupHeartbeatRequest,
     _version: i16,
 ) -> HandlerResponse<ShareGroupHeartbeatResponse> {
-    if let Err(refusal) = check_served(state) {
-        return HandlerResponse::Now(refused(refusal));
-    }
     let (group_id, join) = (request.group_id.clone(), (request.member_epoch == 0).then(|| request.clone()));
     let asked = match ask(state, client, request) {
         // Otherwise the repeated join could overtake the member's leave.

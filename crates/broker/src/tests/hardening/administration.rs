@@ -149,7 +149,7 @@ async fn features_are_shown_and_finalized() {
     let shown: ApiVersionsResponse = broker.client.call(&versions_for("tests", "1"), 3).await.unwrap();
     let supported: Vec<_> =
         shown.supported_features.iter().map(|f| (f.name.as_str(), f.min_version, f.max_version)).collect();
-    assert_eq!(supported, [("ottla.version", 1, 14), ("metadata.version", 7, 33)]);
+    assert_eq!(supported, [("ottla.version", 13, 14), ("metadata.version", 7, 33)]);
     let finalized: Vec<_> =
         shown.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level)).collect();
     assert_eq!(

@@ -109,7 +109,7 @@ async fn any_negative_retention_keeps_records() {
     let broker = TestBroker::start(&FaultyFiles::new()).await;
     broker.configure("", "log.retention.ms", "-7").await;
     let stored = broker.describe_config(4, "", "log.retention.ms").await;
-    assert_eq!(stored.configs[0].value.as_deref(), Some("-1"), "as older brokers need it");
+    assert_eq!(stored.configs[0].value.as_deref(), Some("-7"));
     broker.stop().await;
 }
 

@@ -2,7 +2,6 @@
 
 use ottla_broker_records::api::records::fetch::READ_COMMITTED;
 use ottla_broker_replicas::partitions::maintenance;
-use ottla_cluster::features::TRANSACTIONS_LEVEL;
 use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::TransactionVersion;
 use ottla_protocol::generated::ErrorCode::{
@@ -169,7 +168,6 @@ async fn a_follower_serves_only_what_is_committed_and_learns_of_it_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_hides_open_transactions_and_lists_aborted_ones() {
     let cluster = started(SETTINGS).await;
-    cluster.metadata.finalize(TRANSACTIONS_LEVEL);
     cluster.metadata.create_on(TRANSACTIONS_TOPIC, &[1]);
     catch_up(&cluster).await;
     let (broker, producer) =

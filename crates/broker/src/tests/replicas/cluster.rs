@@ -19,7 +19,7 @@ use ottla_broker_replicas::partitions::reconciler::Reconciler;
 use ottla_broker_replicas::partitions::repair;
 use ottla_broker_replicas::partitions::replication::isr::{IsrAnswer, IsrController};
 use ottla_cluster::config::ConfigMap;
-use ottla_cluster::features::OTTLA_FEATURE;
+use ottla_cluster::features::{OTTLA_FEATURE, OTTLA_FEATURE_LEVEL_MIN};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord, PartitionImage};
 use ottla_controller::{Context, Controller, Outcome, Settings, SoftState};
 use ottla_coordinator::{Coordinator, CoordinatorHandle, CoordinatorOptions};
@@ -40,7 +40,7 @@ use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
 use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
-use ottla_protocol::generated::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla_protocol::generated::records::FeatureLevelRecord;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{Identity, LogDirectory};
@@ -81,9 +81,16 @@ impl Metadata {
     fn new() -> Arc<Self> {
         let fixed = ConfigMap::from([("auto.leader.rebalance.enable".to_owned(), "false".to_owned())]);
         let settings = Settings::new(CLUSTER.to_owned(), fixed);
-        let image = MetadataImage::default();
+        let level = MetadataRecord::from(FeatureLevelRecord {
+            name: OTTLA_FEATURE.into(),
+            feature_level: OTTLA_FEATURE_LEVEL_MIN,
+            ..FeatureLevelRecord::default()
+        });
+        let mut image = MetadataImage::default();
+        image.apply(&level, &mut MetadataDelta::default()).unwrap();
+        image.set_index(0);
         let soft_state = SoftState::new(&image, &settings, 0);
-        let (log, feeds, silent) = (Vec::new(), BTreeMap::new(), Vec::new());
+        let (log, feeds, silent) = (vec![Arc::new(vec![level])], BTreeMap::new(), Vec::new());
         let inner = Inner { image, soft_state, now_ms: 0, draws: 1, log, feeds, silent };
         Arc::new(Self { inner: Mutex::new(inner), settings })
     }
@@ -207,16 +214,6 @@ impl Metadata {
         let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
         let response = self.decide(|controller, _, _, _| controller.incremental_alter_configs(&request));
         assert_eq!(response.responses[0].error_message, None);
-    }
-
-    /// A level of `ottla.version`. The cluster begins without one.
-    pub fn finalize(&self, max_version_level: i16) {
-        let update =
-            FeatureUpdateKey { feature: OTTLA_FEATURE.into(), max_version_level, ..Default::default() };
-        let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
-        let response =
-            self.decide(|controller, _, _, _| controller.update_features(&request, &BTreeMap::new()));
-        assert_eq!(response.error_message, None);
     }
 
     pub fn alter_copies(&self, request: &AlterCopiesRequest) -> AlterCopiesResponse {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ottla_broker_replicas::partitions::condition::ConditionMonitor;
-use ottla_cluster::features::{BROKEN_LINKS_LEVEL, BROKER_CONDITIONS_LEVEL};
 use ottla_cluster::links::LinkFault;
 use ottla_protocol::ids::BrokerId;
 use ottla_test_support::InTime as _;
@@ -17,8 +16,6 @@ use crate::tests::replicas::support::{batch, pause, produce, until};
 async fn a_follower_reports_its_syncs_the_responses_of_its_peers_and_its_cordoned_directories() {
     let cluster = Cluster::start_with(3, &["cordoned.log.dirs=*"]).await;
     let monitor = ConditionMonitor::new(cluster.nodes[&2].state.partitions.clone());
-    assert_eq!(monitor.heartbeat().cordoned_log_dirs, None);
-    cluster.metadata.finalize(BROKER_CONDITIONS_LEVEL);
     cluster.metadata.create_on("t", &[1, 2, 3]);
     let (client, stop) = (cluster.nodes[&1].client().await, CancellationToken::new());
     let probing = tokio::spawn(monitor.clone().run(stop.clone()));
@@ -43,7 +40,6 @@ async fn a_follower_reports_its_syncs_the_responses_of_its_peers_and_its_cordone
 async fn an_idle_broker_reports_a_peer_that_accepts_connections_but_never_responds() {
     let cluster = Cluster::start(2).await;
     let _silent = cluster.start_silent(3);
-    cluster.metadata.finalize(BROKEN_LINKS_LEVEL);
     let partitions = cluster.nodes[&1].state.partitions.clone();
     let (monitor, stop) = (ConditionMonitor::new(partitions.clone()), CancellationToken::new());
     let probing = tokio::spawn(monitor.clone().run(stop.clone()));

@@ -2,9 +2,8 @@
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_cluster::copy_action::CopyAction;
-use ottla_cluster::features::COPIES_LEVEL;
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::append_batches::{AppendBatchesRequest, AppendBatchesResponse};
+use ottla_protocol::generated::append_batches::AppendBatchesRequest;
 use ottla_protocol::ids::ProducerId;
 
 use crate::tests::copies::{
@@ -13,12 +12,10 @@ use crate::tests::copies::{
 use crate::tests::replicas::cluster::Cluster;
 use crate::tests::replicas::support::{batch_of, produce_until_acknowledged};
 use crate::tests::replicas::transactions::catch_up;
-use crate::tests::transactions::known;
 
 /// Topic `t` on all of three brokers, of which the first leads.
-async fn started(level: i16) -> (Cluster, TestCopy) {
+async fn started() -> (Cluster, TestCopy) {
     let cluster = Cluster::start(3).await;
-    cluster.metadata.finalize(level);
     cluster.metadata.create_on("t", &[1, 2, 3]);
     catch_up(&cluster).await;
     let topic_id = cluster.nodes[&1].state.image().topic_by_name("t").unwrap().id;
@@ -37,23 +34,8 @@ async fn fence_dead(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_wait_for_their_level() {
-    let (cluster, copy) = started(COPIES_LEVEL - 1).await;
-    let claimed = cluster.metadata.alter_copies(&copy.alter_request(CopyAction::Claim, &[]));
-    let client = cluster.leader("t").client().await;
-    let appended: AppendBatchesResponse = client.call(&copy.request(0, &[plain(0)]), 0).await.unwrap();
-    for (code, text) in
-        [(claimed.error_code, claimed.error_message), (appended.error_code, appended.error_message)]
-    {
-        assert_eq!(known(code), ErrorCode::UnsupportedVersion);
-        assert!(text.unwrap().contains("ottla cluster upgrade"));
-    }
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_copy_goes_on_with_the_next_leader() {
-    let (mut cluster, copy) = started(COPIES_LEVEL).await;
+    let (mut cluster, copy) = started().await;
     cluster.metadata.configure(2, "t", "segment.bytes", "1048576");
     alter(&cluster, copy, CopyAction::Claim, &[]).await;
     // The second is larger than a follower's fetch, a segment and `max.message.bytes`.
@@ -75,7 +57,7 @@ async fn a_copy_goes_on_with_the_next_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_forget_the_sources_producers_also_if_they_were_away() {
-    let (mut cluster, copy) = started(COPIES_LEVEL).await;
+    let (mut cluster, copy) = started().await;
     alter(&cluster, copy, CopyAction::Claim, &[]).await;
     let client = cluster.nodes[&1].client().await;
     copy.append(&client, 0, &[idempotent(10, 21, 0), idempotent(11, 22, 0), idempotent(12, 23, 0)]).await;

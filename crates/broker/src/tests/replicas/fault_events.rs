@@ -1,6 +1,5 @@
 //! Events of ManageFaults reach their coordinator from any broker.
 
-use ottla_cluster::features::GROUP_TYPES_LEVEL;
 use ottla_cluster::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_controller::NEXT_IN_SYNC;
 use ottla_protocol::field_values::fault_operation::EVENT;
@@ -30,7 +29,6 @@ async fn events_are_passed_to_the_coordinator_and_create_nothing() {
     assert!(start(other, "crash", "x").await.starts_with("the event is none of"));
     assert!(start(other, "fence", "").await.ends_with("is empty"));
 
-    cluster.metadata.finalize(GROUP_TYPES_LEVEL);
     cluster.metadata.create_on(OFFSETS_TOPIC, &[1]);
     cluster.metadata.create_on(TRANSACTIONS_TOPIC, &[1]);
     coordinator.catch_up(&cluster.metadata).await;

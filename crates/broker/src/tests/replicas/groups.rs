@@ -5,9 +5,8 @@ use std::time::Instant;
 
 use ottla_broker_coordination::shards::placement::partition_of;
 use ottla_broker_replicas::partitions::reconciler::{InternalPartition, InternalTopic as _};
-use ottla_cluster::features::{ELIGIBLE_LEADERS_LEVEL, TRANSACTIONS_LEVEL};
 use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
-use ottla_cluster::transactions::{Producer, TransactionVersion};
+use ottla_cluster::transactions::TransactionVersion;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
@@ -16,7 +15,7 @@ use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
 };
 use ottla_protocol::generated::txn_offset_commit::TxnOffsetCommitResponse;
-use ottla_protocol::ids::{BrokerId, ProducerId};
+use ottla_protocol::ids::BrokerId;
 use ottla_test_support::{InTime as _, TimedOut};
 use ottla_transport::client::Client;
 
@@ -123,21 +122,6 @@ async fn pending_offsets_wait_on_the_next_leader_for_the_marker_of_another_broke
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_offsets_are_committed_in_transactions_below_their_level() {
-    let cluster = Cluster::start(1).await;
-    cluster.metadata.finalize(TRANSACTIONS_LEVEL - 1);
-    cluster.metadata.create("t", 1, &[]);
-    cluster.create(OFFSETS, &[("cleanup.policy", "compact")]).await;
-    let client = cluster.leader(OFFSETS).client().await;
-    commit_in_time(&client, 40).await;
-    let producer = Producer { id: ProducerId(7), epoch: 0 };
-    let early = TestProducer { id: "x".into(), producer, version: TransactionVersion::V2 };
-    assert_eq!(commit_in_transaction(&client, &early, 41).await, ErrorCode::CoordinatorNotAvailable);
-    assert_eq!(fetched(&client, true).await, (ErrorCode::None, 40));
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn groups_stay_loaded_where_another_replica_goes_and_the_leader_stays() {
     let cluster = Cluster::start(3).await;
     cluster.metadata.create("t", 1, &[]);
@@ -159,7 +143,6 @@ async fn groups_stay_loaded_where_another_replica_goes_and_the_leader_stays() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_replica_in_sync_tells_offsets_though_it_can_commit_no_more() {
     let mut cluster = Cluster::start(2).await;
-    cluster.metadata.finalize(ELIGIBLE_LEADERS_LEVEL);
     cluster.metadata.create("t", 1, &[]);
     cluster.create(OFFSETS, &[("cleanup.policy", "compact"), ("min.insync.replicas", "2")]).await;
     commit_in_time(&cluster.leader(OFFSETS).client().await, 40).await;
@@ -183,7 +166,6 @@ async fn the_last_replica_in_sync_tells_offsets_though_it_can_commit_no_more() {
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_work_although_the_last_in_sync_replica_does_not_return() {
     let mut cluster = Cluster::start(3).await;
-    cluster.metadata.finalize(ELIGIBLE_LEADERS_LEVEL);
     cluster.metadata.create("t", 1, &[]);
     cluster.create(OFFSETS, &[("cleanup.policy", "compact"), ("min.insync.replicas", "2")]).await;
     commit_in_time(&cluster.leader(OFFSETS).client().await, 7).await;

@@ -1,6 +1,5 @@
 //! Followers that fetch from one leader over several connections.
 
-use ottla_cluster::features::FETCH_LANES_LEVEL;
 use ottla_protocol::generated::ErrorCode;
 use ottla_transport::client::Client;
 
@@ -10,10 +9,9 @@ use crate::tests::replicas::support::{batch, produce, produce_until_acknowledged
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// Two brokers at this feature level, of which the second follows the topic `live`. Returns a client of the leader.
-async fn start(level: i16) -> (Cluster, Client) {
+/// Two brokers, of which the second follows the topic `live`. Returns a client of the leader.
+async fn start() -> (Cluster, Client) {
     let cluster = Cluster::start_with(2, &["replica.lag.time.max.ms=600000"]).await;
-    cluster.metadata.finalize(level);
     cluster.metadata.create_on("live", &[1, 2]);
     cluster.metadata.configure(TOPIC, "live", "max.message.bytes", "20000000");
     for node in cluster.nodes.values() {
@@ -47,24 +45,22 @@ async fn begin_throttled_move(cluster: &Cluster, client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_replica_has_its_own_connection_until_it_has_caught_up() {
-    for (level, more_connections) in [(FETCH_LANES_LEVEL - 1, 0), (FETCH_LANES_LEVEL, 1)] {
-        let (cluster, client) = start(level).await;
-        let connections = || cluster.nodes[&1].server_stats().connections_now();
-        begin_throttled_move(&cluster, &client).await;
-        write(&client, "live", 1).await;
-        until("the client's and the follower's connections", || connections() == 2 + more_connections).await;
-        cluster.metadata.configure(TOPIC, "old", "follower.replication.throttled.replicas", "");
-        cluster.until_in_sync("old", 2).await;
-        write(&client, "old", 1).await;
-        assert_eq!(durable_on_follower(&cluster, "old"), Some(4));
-        until("only the main connection", || connections() == 2).await;
-        cluster.stop().await;
-    }
+    let (cluster, client) = start().await;
+    let connections = || cluster.nodes[&1].server_stats().connections_now();
+    begin_throttled_move(&cluster, &client).await;
+    write(&client, "live", 1).await;
+    until("the client's and the follower's connections", || connections() == 3).await;
+    cluster.metadata.configure(TOPIC, "old", "follower.replication.throttled.replicas", "");
+    cluster.until_in_sync("old", 2).await;
+    write(&client, "old", 1).await;
+    assert_eq!(durable_on_follower(&cluster, "old"), Some(4));
+    until("only the main connection", || connections() == 2).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_continues_to_catch_up_after_its_leader_has_restarted() {
-    let (mut cluster, client) = start(FETCH_LANES_LEVEL).await;
+    let (mut cluster, client) = start().await;
     begin_throttled_move(&cluster, &client).await;
     let disk = cluster.stop_node(1).await;
     cluster.metadata.pass(20_000, &[&cluster.nodes[&2]]);
@@ -77,7 +73,7 @@ async fn a_replica_continues_to_catch_up_after_its_leader_has_restarted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_heavy_load_gets_another_connection_and_is_still_on_both_disks_when_acknowledged() {
-    let (cluster, client) = start(FETCH_LANES_LEVEL).await;
+    let (cluster, client) = start().await;
     let connections = || cluster.nodes[&1].server_stats().connections_total();
     let before = connections();
     write(&client, "live", 16 << 20).await;

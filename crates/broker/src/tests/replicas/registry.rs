@@ -1,6 +1,5 @@
 //! The schema registry after an unclean election of `_schemas`, and after damage in it.
 
-use ottla_cluster::features::SCHEMAS_LEVEL;
 use ottla_registry::TOPIC;
 use serde_json::{Value, json};
 
@@ -34,7 +33,6 @@ async fn catch_up(cluster: &Cluster) {
 /// Brokers 1 and 2 of three have the topic.
 async fn with_one_schema() -> Cluster {
     let cluster = Cluster::start(3).await;
-    cluster.metadata.finalize(SCHEMAS_LEVEL);
     cluster.metadata.create_on(TOPIC, &[1, 2]);
     // Otherwise the registry would ask a controller to protect the topic.
     cluster.metadata.configure(2, TOPIC, "ottla.deletion.protection", "false");

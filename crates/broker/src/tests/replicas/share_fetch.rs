@@ -1,6 +1,5 @@
 //! Share consumers when the leader changes, and dead letters for a partition of another broker.
 
-use ottla_cluster::features::GROUP_TYPES_LEVEL;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 
@@ -14,7 +13,6 @@ const STATE_TOPIC: &str = "__share_group_state";
 async fn a_new_leader_continues_with_what_was_acknowledged_and_dead_letters_reach_other_brokers() {
     let cluster = Cluster::start(3).await;
     let metadata = &cluster.metadata;
-    metadata.finalize(GROUP_TYPES_LEVEL);
     metadata.create_on("jobs", &[1, 2]);
     metadata.create_on(STATE_TOPIC, &[3]);
     metadata.create_on("dlq.jobs", &[3]);

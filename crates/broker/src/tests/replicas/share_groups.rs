@@ -1,7 +1,6 @@
 //! Share groups whose coordinator, share coordinator and leader are three different brokers.
 
 use ottla_broker_coordination::share::persister::Persister;
-use ottla_cluster::features::GROUP_TYPES_LEVEL;
 use ottla_cluster::share::state::ShareStateShard;
 use ottla_cluster::share::{DeliveryState, SharePartitionKey, ShareState, StateBatch};
 use ottla_cluster::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
@@ -25,9 +24,8 @@ use crate::tests::transactions::{known, until_ok};
 const OK: ErrorCode = ErrorCode::None;
 
 /// Broker 1 coordinates groups, 2 stores their state, and 3 leads `t`.
-async fn started(level: i16) -> Cluster {
+async fn started() -> Cluster {
     let cluster = Cluster::start(3).await;
-    cluster.metadata.finalize(level);
     cluster.metadata.create_on(OFFSETS_TOPIC, &[1, 2, 3]);
     cluster.metadata.create_on(SHARE_STATE_TOPIC, &[2, 1, 3]);
     cluster.metadata.create_on("t", &[3, 1, 2]);
@@ -136,7 +134,7 @@ fn progress(state_epoch: i32, start_offset: i64) -> ShareState {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_is_described_reset_and_deleted_across_brokers() {
-    let cluster = started(GROUP_TYPES_LEVEL).await;
+    let cluster = started().await;
     produce_until_acknowledged(&cluster, "t", batch(&["a", "b", "c", "d", "e"].map(String::from)), 0).await;
     let key = join(&cluster, "g").await;
     assert_eq!(offsets(&cluster).await, [(-1, -1)]);
@@ -164,7 +162,7 @@ async fn state_is_described_reset_and_deleted_across_brokers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_and_fencing_outlive_the_share_coordinator_but_not_the_topic() {
-    let mut cluster = started(GROUP_TYPES_LEVEL).await;
+    let mut cluster = started().await;
     let mut keys = Vec::new();
     for group in ["a", "b", "c"] {
         keys.push(join(&cluster, group).await);
@@ -193,8 +191,8 @@ async fn state_and_fencing_outlive_the_share_coordinator_but_not_the_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn share_groups_need_their_level() {
-    let cluster = started(GROUP_TYPES_LEVEL - 1).await;
+async fn the_key_of_a_share_partition_leads_to_its_coordinator() {
+    let cluster = started().await;
     let find = async |key: &str| {
         let request =
             FindCoordinatorRequest { key_type: 2, coordinator_keys: vec![key.into()], ..Default::default() };
@@ -202,11 +200,6 @@ async fn share_groups_need_their_level() {
         (known(found.error_code), found.node_id)
     };
     let key = "g:h:AAAAAAAAAAAAAAAAAAAAAQ:0";
-    assert_eq!(find(key).await, (ErrorCode::InvalidRequest, -1));
-    assert_eq!(known(beat(&cluster, "g", 0).await.error_code), ErrorCode::UnsupportedVersion);
-    assert_eq!(reset(&cluster, 0, 0).await, ErrorCode::UnsupportedVersion);
-    cluster.metadata.finalize(GROUP_TYPES_LEVEL);
-    cluster.nodes[&1].catch_up(&cluster.metadata).await;
     assert_eq!([find(key).await, find("g").await], [(OK, 2), (ErrorCode::InvalidRequest, -1)]);
     cluster.stop().await;
 }

@@ -1,10 +1,8 @@
-//! Transactional ids are served from their level on, and move with the leader of their partition.
+//! Transactional ids move with the leader of their partition.
 
-use ottla_cluster::features::TRANSACTIONS_LEVEL;
 use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::{Partitions, Producer, Reply, Request, State, TransactionVersion};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use ottla_protocol::ids::ProducerId;
 
 use crate::tests::replicas::cluster::{Cluster, Node};
@@ -47,42 +45,8 @@ pub async fn loaded(node: &Node) -> Option<State> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn below_their_level_transactions_have_no_coordinator_and_clients_are_told_what_to_do() {
-    let cluster = Cluster::start(1).await;
-    cluster.metadata.finalize(TRANSACTIONS_LEVEL - 1);
-    // As a client of an earlier release could.
-    cluster.create(TRANSACTIONS_TOPIC, &[]).await;
-    let node = cluster.leader(TRANSACTIONS_TOPIC);
-    let client = node.client().await;
-    let one = FindCoordinatorRequest { key: "x".into(), key_type: 1, ..Default::default() };
-    let older: FindCoordinatorResponse = client.call(&one, 2).await.unwrap();
-    let several =
-        FindCoordinatorRequest { coordinator_keys: vec!["x".into()], key_type: 1, ..Default::default() };
-    let mut newer: FindCoordinatorResponse = client.call(&several, 4).await.unwrap();
-    let newer = newer.coordinators.remove(0);
-    // Codes with which clients give up, and tell why.
-    for (code, text, expected) in [
-        (newer.error_code, newer.error_message, ErrorCode::InvalidRequest),
-        (older.error_code, older.error_message, ErrorCode::TransactionalIdAuthorizationFailed),
-    ] {
-        assert_eq!(code, expected.code());
-        assert!(text.unwrap().contains("ottla cluster upgrade"));
-    }
-    assert_eq!(ask(node, init()).await, Reply::Refused(ErrorCode::CoordinatorNotAvailable));
-
-    cluster.metadata.finalize(TRANSACTIONS_LEVEL);
-    node.catch_up(&cluster.metadata).await;
-    let found: FindCoordinatorResponse = client.call(&one, 2).await.unwrap();
-    assert_eq!((found.error_code, found.node_id), (0, node.id));
-    assert_eq!(loaded(node).await, None);
-    assert_eq!(ask(node, init()).await, Reply::Producer(PRODUCER));
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_open_transaction_is_there_on_the_next_leader() {
     let mut cluster = Cluster::start(2).await;
-    cluster.metadata.finalize(TRANSACTIONS_LEVEL);
     cluster.metadata.create("t", 1, &[]);
     cluster.create(TRANSACTIONS_TOPIC, &[]).await;
     let leader = cluster.leader(TRANSACTIONS_TOPIC);

@@ -1,7 +1,6 @@
 //! Transactions whose coordinator and leaders are different brokers.
 
 use ottla_broker_coordination::limits::VERIFICATION_CONNECTIONS;
-use ottla_cluster::features::TRANSACTIONS_LEVEL;
 use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::TransactionVersion::{self, V1, V2};
 use ottla_cluster::transactions::{AttemptId, Marker, MarkerAttempt, Producer, Reply, Request};
@@ -28,7 +27,6 @@ const OK: ErrorCode = ErrorCode::None;
 /// Three brokers. Each topic has one partition on these brokers, of which the first leads.
 pub async fn started(coordinators: &[i32], topics: &[(&str, &[i32])]) -> Cluster {
     let cluster = Cluster::start(3).await;
-    cluster.metadata.finalize(TRANSACTIONS_LEVEL);
     for (topic, replicas) in [(TRANSACTIONS_TOPIC, coordinators)].iter().chain(topics) {
         cluster.metadata.create_on(topic, replicas);
     }
@@ -336,7 +334,6 @@ async fn a_leader_that_does_not_answer_holds_up_no_marker_for_others() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_does_not_wait_forever_for_a_coordinator_that_does_not_answer() {
     let cluster = Cluster::start(1).await;
-    cluster.metadata.finalize(TRANSACTIONS_LEVEL);
     let _silent = cluster.start_silent(2);
     cluster.metadata.create_on(TRANSACTIONS_TOPIC, &[2]);
     cluster.metadata.create_on("t", &[1]);
@@ -462,18 +459,5 @@ async fn an_administrator_aborts_a_transaction_at_its_leader() {
     assert_eq!(latest(&leader, "t").await, (OK, 2), "it is committed when it is answered");
     assert_eq!(abort(&leader, "t", producer, 4).await, ErrorCode::TransactionCoordinatorFenced);
     assert_log(&leader, "t", &["a", "ABORT"]).await;
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_transactional_is_written_below_the_level_of_transactions() {
-    let cluster = Cluster::start(1).await;
-    cluster.metadata.finalize(TRANSACTIONS_LEVEL - 1);
-    cluster.create("t", &[]).await;
-    let (leader, producer) = (cluster.leader("t").client().await, Producer { id: ProducerId(7), epoch: 0 });
-    assert_eq!(abort(&leader, "t", producer, 0).await, ErrorCode::UnsupportedVersion);
-    let early = TestProducer { id: "id".into(), producer, version: V2 };
-    assert_eq!(early.produce(&leader, "t", 0, "a").await, NotEnoughReplicas);
-    assert_eq!(latest(&leader, "t").await, (OK, 0));
     cluster.stop().await;
 }
