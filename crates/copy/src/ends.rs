@@ -98,8 +98,8 @@ pub(crate) trait Sink {
     }
 
     /// Remembers a round whose positions it has.
-    async fn keep_round(&self, _: &MirrorRound) -> Result<Vec<Note>, Error> {
-        Ok(Vec::new())
+    async fn keep_round(&self, _: &MirrorRound) -> Result<(), Error> {
+        Ok(())
     }
 
     /// Remembers that the topic may lack tombstones.

@@ -102,7 +102,7 @@ pub fn migrate<'a>(
         let selection = &options.selection;
         let mut summary = if mode == Mode::Follow && !options.is_dry_run {
             let primary = ClusterSource::for_mirror(source, selection);
-            let standby = ClusterSink::for_mirror(source, target, selection, following).await?;
+            let standby = ClusterSink::for_mirror(source, target, selection).await?;
             standby
                 .with_heartbeats(Box::pin(engine::mirror::run(
                     &primary, &standby, following, options, observer,
@@ -111,7 +111,7 @@ pub fn migrate<'a>(
         } else {
             let mut sink = ClusterSink::for_migration(source, target, selection);
             if mode == Mode::Follow {
-                let standby = ClusterSink::for_mirror(source, target, selection, following).await?;
+                let standby = ClusterSink::for_mirror(source, target, selection).await?;
                 engine::mirror::check_start(&ClusterSource::for_mirror(source, selection), &standby).await?;
                 sink = sink.continuing();
             }

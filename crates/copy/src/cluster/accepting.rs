@@ -28,8 +28,7 @@ pub fn accept<'a>(
     Box::pin(async move {
         let target = Target::new(standby);
         let copies = target.describe(|_| true).await?;
-        target.require_standby_level("--accept").await?;
-        target.require_alter().await?;
+        target.check_writable().await?;
         let is_given = |id: &str| ids.iter().any(|given| given == id);
         let (mut chosen, mut changes) = (BTreeMap::new(), Vec::new());
         for source in copies.iter().filter_map(Described::source).collect::<BTreeSet<_>>() {

@@ -13,6 +13,8 @@ use crate::model::Cut;
 const VERSIONS: (i16, i16) = (0, 0);
 /// The controller's limit for one request.
 const TOPICS_MAX: usize = 10_000;
+/// The lowest `ottla.version` of a target.
+const TARGET_LEVEL_MIN: i16 = 13;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -90,23 +92,32 @@ pub(super) async fn alter(
     }
 }
 
+/// Fails unless the cluster is an Ottla with at least [`TARGET_LEVEL_MIN`].
+pub(super) async fn check_level(client: &Client) -> Result<(), Error> {
+    let features = match client.admin().describe_features().await {
+        Err(ClientError::Unsupported { .. }) => Vec::new(),
+        features => features.map_err(Error::Target)?,
+    };
+    let Some(feature) = features.iter().find(|feature| feature.name == "ottla.version") else {
+        return Err(Error::Refused(
+            "the target is not an Ottla cluster, so offsets cannot be preserved: check its address, or copy with MirrorMaker".to_owned(),
+        ));
+    };
+    match feature.finalized.unwrap_or(0) {
+        TARGET_LEVEL_MIN.. => Ok(()),
+        level => Err(Error::Refused(format!(
+            "the target has ottla.version {level}, but copying requires at least {TARGET_LEVEL_MIN}: upgrade its nodes, and run \
+             `ottla cluster upgrade` there"
+        ))),
+    }
+}
+
 /// Says why a cluster takes no copies, if that is what `error` means.
 pub(super) async fn explain(client: &Client, error: ClientError) -> Error {
-    if matches!(error, ClientError::Unsupported { .. }) {
-        let features = client.admin().describe_features().await.unwrap_or_default();
-        let is_ottla = features.iter().any(|feature| feature.name == "ottla.version");
-        return Error::Refused(String::from(match is_ottla {
-            true => {
-                "the target's version of Ottla is too old to accept copies: upgrade its nodes, and run `ottla cluster upgrade`"
-            }
-            false => {
-                "the target is not an Ottla cluster, so offsets cannot be preserved: check its address, or copy with MirrorMaker"
-            }
-        }));
-    }
     match error {
-        ClientError::Refused { code: ErrorCode::UnsupportedVersion, message: Some(message), .. } => {
-            Error::Refused(format!("the target does not accept copies yet: {message}"))
+        ClientError::Unsupported { .. }
+        | ClientError::Refused { code: ErrorCode::UnsupportedVersion, .. } => {
+            check_level(client).await.err().unwrap_or(Error::Target(error))
         }
         ClientError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. } => lack_of_alter(),
         error => Error::Target(error),

@@ -32,7 +32,7 @@ pub(super) struct Fork {
 }
 
 impl Opening {
-    /// `None` for a copy that is under way, and for one that was opened below `ottla.version` 10.
+    /// `None` for a copy that is under way, and for one that was opened without a note (before `ottla.version` 10).
     pub(super) fn of(copy: &DescribedCopy) -> Option<Self> {
         // Not the array of a note with cuts, from which serde would read a struct, too.
         serde_json::from_slice(&copy.note).ok().filter(|_| copy.note.starts_with(b"{"))

@@ -16,16 +16,12 @@ use ottla_protocol::generated::alter_copies::DescribedCopy;
 use super::catalog::REQUESTS_MAX;
 use super::copies::is_opened;
 use super::positions::{PositionReader, committed_positions};
-use super::target::Target;
 use super::waiting::Waiting;
 use crate::ends::Source;
 use crate::error::Error;
 use crate::model::{Position, Topic};
 use crate::options::Selection;
 use crate::report::{Lack, Note};
-
-/// The `ottla.version` from which a cluster makes groups wait.
-const PENDING_GROUPS_LEVEL: i16 = 12;
 
 /// The offsets of one group, by topic.
 type ByTopic<'a> = BTreeMap<&'a str, Vec<&'a Position>>;
@@ -78,29 +74,11 @@ impl PendingOffsets {
 
     /// Names the groups that would not start at their copied offsets. A topic that the target does not have
     /// comes with the default copy. Changes nothing.
-    pub(super) async fn check(
-        &self,
-        target: &Target,
-        topics: &[(&str, DescribedCopy)],
-    ) -> Result<Vec<Note>, Error> {
-        let unprotected = self.of_topics(topics, |copy| !copy.has_pending_groups);
-        let mut notes = assigned(target.client(), &unprotected).await;
-        notes.extend(overridden(target.client(), &self.of_topics(topics, |copy| !copy.closed)).await);
+    pub(super) async fn check(&self, client: &Client, topics: &[(&str, DescribedCopy)]) -> Vec<Note> {
+        let mut notes = assigned(client, &self.of_topics(topics, |copy| !copy.has_pending_groups)).await;
+        notes.extend(overridden(client, &self.of_topics(topics, |copy| !copy.closed)).await);
         notes.extend(self.note_of_resumption.clone());
-        if !unprotected.is_empty() && !target.has_level(PENDING_GROUPS_LEVEL).await? {
-            let groups: BTreeSet<&str> = unprotected.iter().map(|it| it.group.as_str()).collect();
-            notes.push(Note::new(
-                "the target",
-                format!(
-                    "below ottla.version {PENDING_GROUPS_LEVEL}, groups do not wait for their committed offsets, so \
-                     these may skip or repeat records if they run during the copy: {}",
-                    Vec::from_iter(groups).join(", ")
-                ),
-                "keep their consumers stopped until the topics are open, or first upgrade the target's nodes and run \
-                 `ottla cluster upgrade`",
-            ));
-        }
-        Ok(notes)
+        notes
     }
 
     /// Names the groups that lack offsets in topics that an earlier run has opened. Brokers accept no copied

@@ -130,8 +130,7 @@ pub fn promote<'a>(
                 "no selected topic is a read-only copy, so there is nothing to promote: check that the address is the standby's".to_owned(),
             ));
         }
-        target.require_standby_level("a promotion").await?;
-        target.require_alter().await?;
+        target.check_writable().await?;
         let mut promotion = Promotion { was_done, problems, ..Promotion::default() };
         describe_problems(&mut promotion, &topics);
         let mut quotas = Vec::new();

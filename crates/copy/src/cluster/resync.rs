@@ -10,7 +10,7 @@ use super::brokers::{Brokers, Side};
 use super::copies::Action;
 use super::failback::{Archive, conflicts, saving};
 use super::opening::Fork;
-use super::target::{Described, STATUS_LEVEL, Target};
+use super::target::{Described, Target};
 use super::{catalog, source, waiting};
 use crate::error::Error;
 use crate::model::{Bounds, Topic};
@@ -40,8 +40,7 @@ pub fn resync<'a>(
     Box::pin(async move {
         let (source, target) = (Brokers::new(source, Side::Source), Target::new(standby));
         let (topic, mut copy) = find(&source, &target, name).await?;
-        target.require_level(STATUS_LEVEL, "--resync").await?;
-        target.require_alter().await?;
+        target.check_writable().await?;
         let bounds = target.brokers.bounds(&[copy.known()]).await?.remove(0);
         let (planned, _) = plan(&source, &target, &topic, &copy, &bounds).await?;
         if planned.reason.is_some() {

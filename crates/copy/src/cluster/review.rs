@@ -167,9 +167,7 @@ pub(super) async fn review(
         false => Vec::new(),
     };
     let mut quotas = baseline.quotas.clone();
-    if let Some(origins) = &catalog.standing.origins
-        && target.has_standby_level().await?
-    {
+    if let Some(origins) = &catalog.standing.origins {
         // After the topics, because a loss is stored before a new copy can hide it.
         let decisions = standing::decisions(target, source).await?;
         state.copied_acls.extend(standing::acls(target, source).await?);

@@ -15,7 +15,7 @@ use ottla_protocol::phrases::CLEANUP_POLICY;
 use super::catalog::REQUESTS_MAX;
 use super::copies::{self, Action};
 use super::durability;
-use super::target::{Claim, STATUS_LEVEL, Target};
+use super::target::{Claim, Target};
 use crate::SCHEMAS_TOPIC;
 use crate::error::Error;
 use crate::model::{Setting, TIERING, Topic};
@@ -135,7 +135,7 @@ pub(super) async fn align(target: &Target, topics: &[&Topic]) -> Result<Vec<Note
     let (client, admin) = (target.client(), target.client().admin());
     // The controller refuses the usual requests for some changes of a mirrored topic. A mirror does not try them, since they would
     // be listed among its errors.
-    let is_mirror = target.holder > 0 && target.has_level(STATUS_LEVEL).await?;
+    let is_mirror = target.holder > 0;
     let configure = async |claim: Claim, partitions, changes: &[ConfigChange]| {
         let settings = changes.iter().map(wanted_setting).collect();
         let wanted = WantedCopy { partitions, settings, ..claim.wanted() };

@@ -260,7 +260,7 @@ impl Sink for ClusterSink {
 
     async fn inspect(&self, catalog: &Catalog) -> Result<(Vec<Held>, Vec<Note>), Error> {
         let found = self.survey(catalog).await?;
-        self.target.require_alter().await?;
+        self.target.check_writable().await?;
         let held = match self.examine(catalog, &found).await {
             Ok(held) => held,
             Err(error) => return Err(self.explain_refusal(catalog, error).await),
@@ -272,7 +272,7 @@ impl Sink for ClusterSink {
         notes.extend(self.pending.check_finished(self.client(), &finished).await);
         let new = missing(catalog, &found).into_iter().map(|it| (it.name.as_str(), DescribedCopy::default()));
         let copies: Vec<_> = found.iter().map(|it| (it.there.name, it.copy.clone())).chain(new).collect();
-        notes.extend(self.pending.check(&self.target, &copies).await?);
+        notes.extend(self.pending.check(self.client(), &copies).await);
         notes.extend(settings::check_schemas(self.client(), &catalog.topics).await?.map(Note::unmirrored));
         notes.extend(access::check(self.client(), catalog).await?);
         let review = self.review(catalog, self.acl_policy).await?;
@@ -282,9 +282,6 @@ impl Sink for ClusterSink {
         notes.extend(review.notes.into_iter().chain(review.exposed));
         let doubtful = found.iter().filter(|found| found.copy.closed && found.copy.may_lack_tombstones);
         notes.extend(doubtful.map(|found| tombstones::missed(&found.topic.name)));
-        if self.acl_policy == AclPolicy::Sync {
-            self.target.require_standby_level("--sync-acls").await?;
-        }
         Ok((held, notes))
     }
 
@@ -348,14 +345,7 @@ impl Sink for ClusterSink {
         self.rounds_ms.borrow().get(&topic.name).copied()
     }
 
-    async fn keep_round(&self, round: &MirrorRound) -> Result<Vec<Note>, Error> {
-        if !self.target.has_standby_level().await? {
-            return Ok(vec![Note::new(
-                "the target",
-                "its ottla.version is too low to track the age of the copy or to promote it",
-                "to use it as a standby, run `ottla cluster upgrade` there",
-            )]);
-        }
+    async fn keep_round(&self, round: &MirrorRound) -> Result<(), Error> {
         let wanted = round.ends.iter().filter_map(|(name, ends)| {
             let wanted = self.target.claim_of(name)?.wanted();
             Some((
@@ -365,17 +355,14 @@ impl Sink for ClusterSink {
         });
         match self.target.alter(Action::Round, wanted.collect()).await {
             // Somebody has deleted one, which the mirror finds out before the next round.
-            Err(Error::Target(error)) if error.code() == Some(ErrorCode::UnknownTopicId) => Ok(Vec::new()),
-            kept => kept.map(|_copies| Vec::new()),
+            Err(Error::Target(error)) if error.code() == Some(ErrorCode::UnknownTopicId) => Ok(()),
+            kept => kept.map(drop),
         }
     }
 
     async fn keep_missed_tombstones(&self, topic: &Topic) -> Result<(), Error> {
-        if self.target.has_standby_level().await? {
-            let wanted = WantedCopy { may_lack_tombstones: true, ..self.target.wanted(&topic.name)? };
-            self.target.alter(Action::Round, vec![(&topic.name, wanted)]).await?;
-        }
-        Ok(())
+        let wanted = WantedCopy { may_lack_tombstones: true, ..self.target.wanted(&topic.name)? };
+        self.target.alter(Action::Round, vec![(&topic.name, wanted)]).await.map(drop)
     }
 
     async fn write(

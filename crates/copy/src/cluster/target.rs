@@ -1,6 +1,6 @@
 //! The copies on an Ottla, and this run's claims on them: what a sink, a promotion and a failback share.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -22,12 +22,6 @@ use crate::model::{Bounds, now_ms};
 
 /// Partitions whose leaders are asked for their state at a time.
 pub(super) const SETTLING_MAX: usize = 16;
-/// The `ottla.version` from which a cluster keeps rounds, shared notes and forks, and takes the steps of a failback.
-const STANDBY_LEVEL: i16 = 10;
-/// The one from which it keeps holders and problems, and lets a run replace and delete its copies.
-pub(super) const STATUS_LEVEL: i16 = 11;
-/// The one from which it knows problems of the whole cluster, and lets a copy change its source.
-pub(super) const DIFFERENCES_LEVEL: i16 = 12;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Target {
@@ -37,8 +31,6 @@ pub(super) struct Target {
     pub holder: i64,
     /// Whether the user has given `min.insync.replicas`, which may then be lower than the target's.
     pub is_min_insync_chosen: bool,
-    /// The cluster's `ottla.version` when it was last asked. It never goes down.
-    level: Cell<i16>,
 }
 
 /// This run's hold on a topic.
@@ -94,39 +86,11 @@ impl Target {
             claims: RefCell::default(),
             holder: -((now_ms().max(1) << 16) | random),
             is_min_insync_chosen: false,
-            level: Cell::new(0),
         }
     }
 
     pub(super) fn client(&self) -> &Client {
         &self.brokers.client
-    }
-
-    pub(super) async fn has_level(&self, level: i16) -> Result<bool, Error> {
-        if self.level.get() < level {
-            let features = self.client().admin().describe_features().await.map_err(Error::Target)?;
-            let own = features.iter().find(|it| it.name == "ottla.version");
-            self.level.set(own.and_then(|it| it.finalized).unwrap_or(0));
-        }
-        Ok(self.level.get() >= level)
-    }
-
-    pub(super) async fn has_standby_level(&self) -> Result<bool, Error> {
-        self.has_level(STANDBY_LEVEL).await
-    }
-
-    /// `what` begins the sentence of the refusal.
-    pub(super) async fn require_level(&self, level: i16, what: &str) -> Result<(), Error> {
-        if self.has_level(level).await? {
-            return Ok(());
-        }
-        Err(Error::Refused(format!(
-            "{what} needs ottla.version {level}: upgrade the nodes of this cluster, and run `ottla cluster upgrade`"
-        )))
-    }
-
-    pub(super) async fn require_standby_level(&self, what: &str) -> Result<(), Error> {
-        self.require_level(STANDBY_LEVEL, what).await
     }
 
     /// Shows that this run is alive until `work` ends, so that no mirror takes its topics.
@@ -149,19 +113,19 @@ impl Target {
     async fn send_heartbeat(&self, number: usize) -> Result<(), Error> {
         let at = number % self.claims.borrow().len().max(1);
         let claim = self.claims.borrow().iter().nth(at).map(|(name, claim)| (name.clone(), claim.wanted()));
-        if let Some((name, wanted)) = claim
-            && self.has_level(STATUS_LEVEL).await?
-        {
+        if let Some((name, wanted)) = claim {
             self.alter(Action::Heartbeat, vec![(&name, wanted)]).await?;
         }
         Ok(())
     }
 
-    /// Copies are described to more users than may change them. Without this, a dry run would pass, and a real one create topics first.
-    pub(super) async fn require_alter(&self) -> Result<(), Error> {
+    /// Fails unless the cluster has the required feature level, and the user may change its copies. Copies are also described without
+    /// that, so a dry run would otherwise pass, and a real run would create topics first.
+    pub(super) async fn check_writable(&self) -> Result<(), Error> {
         if !self.claims.borrow().is_empty() {
             return Ok(());
         }
+        copies::check_level(self.client()).await?;
         let allowed = self.client().admin().cluster_authorized_operations().await.map_err(Error::Target)?;
         if allowed.contains(&Operation::Alter) { Ok(()) } else { Err(copies::lack_of_alter()) }
     }

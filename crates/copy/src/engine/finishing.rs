@@ -148,11 +148,7 @@ async fn reach_cut(
             return Ok((positions, cuts));
         }
     }
-    Err(still_written(
-        moved,
-        "the topics stay read-only, and below ottla.version 11 a --follow has to be started again: stop the producers, and run \
-         this command again",
-    ))
+    Err(still_written(moved, "the topics stay read-only: stop the producers, and run this command again"))
 }
 
 /// The partitions whose ends have moved.

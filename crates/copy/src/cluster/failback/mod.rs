@@ -34,7 +34,7 @@ use super::brokers::{Brokers, KnownTopic, Side};
 use super::copies::Action;
 use super::opening::{Fork, Opening};
 use super::review::{AclPolicy, exposure, review};
-use super::target::{DIFFERENCES_LEVEL, SETTLING_MAX, Target};
+use super::target::{SETTLING_MAX, Target};
 use super::{catalog, durability, settings, standing};
 use crate::engine::tombstones::deletions_remain_since_ms;
 use crate::error::Error;
@@ -109,15 +109,11 @@ pub fn fail_back<'a>(
         if pairs.is_empty() {
             return Ok(failback);
         }
-        target.require_standby_level("a failback to this cluster").await?;
-        target.require_alter().await?;
+        target.check_writable().await?;
         let siblings = pairs.iter().filter(|pair| pair.is_sibling);
         let former_ids: BTreeSet<String> =
             siblings.filter_map(|pair| pair.old.source()).map(str::to_owned).collect();
         if !former_ids.is_empty() {
-            target
-                .require_level(DIFFERENCES_LEVEL, "following another standby without deleting the copies")
-                .await?;
             let is_claimed = |name: &str| pairs.iter().any(|pair| pair.is_sibling && pair.old.name == name);
             super::waiting::check_claim(old, is_claimed).await?;
         }

@@ -63,10 +63,10 @@ impl ClusterSink {
     /// Stores a data loss of the source before a migration creates copies that would hide it.
     pub(crate) async fn notice_loss(&self, source: &Client) -> Result<(), Error> {
         let topics = self.target.describe(|_| true).await?;
-        if !topics.iter().any(|it| it.copy.closed) || !self.target.has_standby_level().await? {
+        if !topics.iter().any(|it| it.copy.closed) {
             return Ok(());
         }
-        self.target.require_alter().await?;
+        self.target.check_writable().await?;
         let id = source.admin().describe_cluster().await.map_err(Error::Source)?.id.unwrap_or_default();
         let origins = catalog::origins(&id, &source.admin().list_topics().await.map_err(Error::Source)?);
         let copies = topics.iter().filter_map(|it| it.copied_from(&id));
@@ -81,7 +81,7 @@ impl ClusterSink {
         let schemas = settings::check_schemas(self.client(), &catalog.topics).await?;
         let mut notes = Vec::from_iter(schemas.map(Note::unmirrored));
         notes.extend(self.apply_review(catalog, review).await?);
-        if self.is_migration() && self.target.has_standby_level().await? && !review.suspects_loss {
+        if self.is_migration() && !review.suspects_loss {
             notes.extend(standing::keep(&self.target, catalog).await?);
         }
         Ok(notes)
@@ -90,9 +90,8 @@ impl ClusterSink {
     /// Adds and removes ACLs, and deletes users.
     pub(super) async fn apply_review(&self, catalog: &Catalog, review: &Review) -> Result<Vec<Note>, Error> {
         let (target, id, mut notes) = (&self.target, &catalog.cluster_id, Vec::new());
-        let is_standby = self.is_migration() && target.has_standby_level().await?;
         let mut listed = BTreeSet::new();
-        if is_standby && catalog.standing.acls.is_some() {
+        if self.is_migration() && catalog.standing.acls.is_some() {
             // The list is stored first, so that an interruption leaves no copied ACL unlisted.
             listed = standing::acls(target, id).await?;
             listed.extend(
@@ -102,7 +101,7 @@ impl ClusterSink {
         }
         self.check_claims().await?;
         notes.extend(access::add_acls(self.client(), &review.wanted, self.refuses_wider_access).await?);
-        let Some(source) = self.source.as_ref().filter(|_| is_standby) else { return Ok(notes) };
+        let Some(source) = &self.source else { return Ok(notes) };
         if !review.removed.is_empty() {
             let removed =
                 revocations::remove_acls(source, self.client(), &review.removed, &mut notes).await?;

@@ -15,7 +15,7 @@ use crate::cluster::held::held;
 use crate::cluster::opening::Opening;
 use crate::cluster::positions::PositionReader;
 use crate::cluster::review::AclPolicy;
-use crate::cluster::target::{Claim, DIFFERENCES_LEVEL, Described, STATUS_LEVEL};
+use crate::cluster::target::{Claim, Described};
 use crate::cluster::waiting::Waiting;
 use crate::cluster::{access, settings, standing};
 use crate::decisions::Decisions;
@@ -23,22 +23,18 @@ use crate::ends::Sink as _;
 use crate::engine::mirror::ends::{Copies, Sight, Stage, Standby, Stored, Watched};
 use crate::error::Error;
 use crate::model::{Bounds, Catalog, Partition, Position, Topic};
-use crate::options::{Following, Selection};
+use crate::options::Selection;
 use crate::report::Note;
 
 impl ClusterSink {
-    /// Fails if the cluster takes no copies, or not from this user or with these options.
+    /// Fails if the cluster takes no copies, or not from this user.
     pub(crate) async fn for_mirror(
         source: &Client,
         client: &Client,
         selection: &Selection,
-        following: Following,
     ) -> Result<Self, Error> {
         let mut sink = Self::for_migration(source, client, selection).continuing();
         sink.inspect(&Catalog::default()).await?;
-        if following.prune_after.is_some() {
-            sink.target.require_level(STATUS_LEVEL, "--prune").await?;
-        }
         sink.refuse_exposed_standby(source, selection).await?;
         sink.target.holder = sink.target.holder.abs();
         sink.target.brokers.give_up_soon();
@@ -196,25 +192,12 @@ impl Standby for ClusterSink {
         Ok(self.target.settle(std::iter::once((self.log(partition), 0))).await?[0].0)
     }
 
-    async fn report(&self, problems: &[(&str, Vec<Problem>)]) -> Result<Vec<Note>, Error> {
-        if !self.target.has_level(STATUS_LEVEL).await? {
-            return Ok(vec![Note::new(
-                "the target",
-                format!(
-                    "below ottla.version {STATUS_LEVEL}, only this output reports topics and groups that differ, and `ottla health` does not"
-                ),
-                "upgrade its nodes, and run `ottla cluster upgrade` there",
-            )]);
-        }
+    async fn report(&self, problems: &[(&str, Vec<Problem>)]) -> Result<(), Error> {
         let wanted = problems.iter().filter_map(|(name, problems)| {
             let problems = problems.iter().map(Into::into).collect();
             Some((*name, WantedCopy { problems, ..self.target.claim_of(name)?.wanted() }))
         });
-        self.target.alter(Action::Report, wanted.collect()).await.map(|_none| Vec::new())
-    }
-
-    async fn knows_cluster_problems(&self) -> Result<bool, Error> {
-        self.target.has_level(DIFFERENCES_LEVEL).await
+        self.target.alter(Action::Report, wanted.collect()).await.map(drop)
     }
 
     async fn decisions(&self, source: &str) -> Result<Decisions, Error> {
@@ -222,11 +205,7 @@ impl Standby for ClusterSink {
     }
 
     async fn keep_loss(&self, source: &str, lost: &BTreeSet<u64>) -> Result<(), Error> {
-        // Below that level, a mirror deletes nothing.
-        if self.target.has_standby_level().await? {
-            standing::keep_loss(&self.target, source, lost).await?;
-        }
-        Ok(())
+        standing::keep_loss(&self.target, source, lost).await
     }
 
     async fn copy_access(&self, catalog: &Catalog, is_promoted: bool) -> Result<Option<Vec<Note>>, Error> {

@@ -30,8 +30,6 @@ pub(super) struct Differences {
     /// Work that keeps failing, by subject, with the time from which it is reported.
     failures: BTreeMap<String, (Instant, Note)>,
     pub decisions: Decisions,
-    /// Whether all nodes of the standby know the kinds of these problems. Older ones store them as `Other`.
-    pub are_kinds_known: bool,
 }
 
 impl Differences {
@@ -66,7 +64,7 @@ fn unmatched_patterns(mirror: &Mirror<'_>) -> Vec<Note> {
 /// The `stored` problems of an earlier run stay until this run has made its own checks.
 pub(super) fn list<'a>(mirror: &Mirror<'_>, stored: impl Iterator<Item = &'a Problem>) -> Vec<Problem> {
     let (differences, tracks) = (mirror.differences.borrow(), mirror.tracks.borrow());
-    let Differences { found, failures, decisions, are_kinds_known } = &*differences;
+    let Differences { found, failures, decisions } = &*differences;
     let is_checked = found.contains_key(&Check::Access)
         && (found.contains_key(&Check::ReadOffsets) || tracks.values().all(|track| track.lanes.is_empty()));
     let inherited = stored.filter(|it| !is_checked && it.subject() != LOSS_SUBJECT).cloned();
@@ -97,10 +95,6 @@ pub(super) fn list<'a>(mirror: &Mirror<'_>, stored: impl Iterator<Item = &'a Pro
         let detail = "they are listed when these are resolved or accepted; the mirror's log has all";
         open.push(Problem::of_cluster("further differences", ProblemKind::Other, detail, now_ms()));
     }
-    if *are_kinds_known {
-        open.extend(accepted.into_iter().take(LISTED_MAX));
-    } else {
-        open.iter_mut().for_each(|problem| problem.kind = ProblemKind::Other);
-    }
+    open.extend(accepted.into_iter().take(LISTED_MAX));
     open
 }

@@ -115,10 +115,7 @@ pub(crate) trait Standby: Sink + Watched {
     async fn settle(&self, partition: Partition<'_>) -> Result<Bounds, Error>;
 
     /// Replaces the problems that are stored with these copies.
-    async fn report(&self, problems: &[(&str, Vec<Problem>)]) -> Result<Vec<Note>, Error>;
-
-    /// Whether all its nodes know the kinds of problems that concern the whole cluster.
-    async fn knows_cluster_problems(&self) -> Result<bool, Error>;
+    async fn report(&self, problems: &[(&str, Vec<Problem>)]) -> Result<(), Error>;
 
     async fn decisions(&self, source: &str) -> Result<Decisions, Error>;
 

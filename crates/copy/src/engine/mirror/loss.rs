@@ -60,14 +60,13 @@ impl LossDetector {
 }
 
 async fn read_decisions(mirror: &Mirror<'_>, source: &str) -> Result<(), Error> {
-    let (decisions, are_kinds_known) =
-        tokio::try_join!(mirror.standby.decisions(source), mirror.standby.knows_cluster_problems())?;
+    let decisions = mirror.standby.decisions(source).await?;
     let mut known = mirror.differences.borrow_mut();
     match (known.decisions.has_unconfirmed_loss(), decisions.has_unconfirmed_loss()) {
         (false, true) => mirror.link.notes.tell_again(note_of_loss()),
         (true, false) => mirror.access_due.notify_one(),
         (true, true) | (false, false) => {}
     }
-    (known.decisions, known.are_kinds_known) = (decisions, are_kinds_known);
+    known.decisions = decisions;
     Ok(())
 }

@@ -57,13 +57,12 @@ pub(super) async fn report(
             let detail = format!("{} more problems are not listed", rest.len());
             problems.push(Problem::new(name, ProblemKind::Other, &detail, problems[0].since_ms));
         }
-        // The holder is unknown if the standby was upgraded after the claim.
-        if copies[name].problems != problems || copies[name].holder == 0 {
+        if copies[name].problems != problems {
             changed.push((name, problems));
         }
     }
     if !changed.is_empty() {
-        mirror.link.notes.tell(mirror.standby.report(&changed).await?);
+        mirror.standby.report(&changed).await?;
     }
     Ok(())
 }

@@ -107,7 +107,7 @@ impl Rounds<'_> {
             && all().all(|(lane, _)| !lane.is_stopped.get())
         {
             let round = MirrorRound { time_ms, ends, source_rounds };
-            mirror.link.notes.tell(mirror.standby.keep_round(&round).await?);
+            mirror.standby.keep_round(&round).await?;
             self.kept = Some((round, Instant::now()));
         }
         if is_quiet {

@@ -155,7 +155,7 @@ impl Reconciler<'_> {
                 && mirror.primary.selects(name)
         };
         let is_busy = |name: &str| mirror.tracks.borrow().get(name).is_some_and(|it| it.busy_until > asked);
-        self.rivals.observe(copies, own, is_wanted);
+        self.rivals.observe(copies, own);
         let has_claims = copies.values().any(|copy| copy.is_ours);
         let has_priority = |(name, copy): (&String, &Stored)| {
             copy.holder >= 0
@@ -174,13 +174,14 @@ impl Reconciler<'_> {
             return Ok(());
         }
         let is_free = |(name, copy): &(&str, &mut Stored)| {
-            let is_held = self.rivals.holds(copy) || self.rivals.is_ceded(copy);
-            !copy.is_ours && (self.takes_over || !is_held) && is_wanted(name, copy) && !is_busy(name)
+            !copy.is_ours
+                && (self.takes_over || !self.rivals.holds(copy))
+                && is_wanted(name, copy)
+                && !is_busy(name)
         };
         let free: Vec<_> =
             copies.iter_mut().map(|(name, copy)| (name.as_str(), copy)).filter(is_free).collect();
         for (name, copy) in &free {
-            self.rivals.note_claim(copy);
             if copy.round_ms.is_none() && copy.seen_ms > 0 {
                 self.last_seen_ms.entry(copy.id).or_insert(copy.seen_ms);
             }
@@ -192,7 +193,6 @@ impl Reconciler<'_> {
         }
         if !free.is_empty() {
             mirror.link.notes.tell(mirror.standby.take_over(free).await?);
-            copies.values().filter(|copy| copy.is_ours).for_each(|copy| self.rivals.note_claim(copy));
         }
         self.takes_over = false;
         Ok(())
@@ -210,7 +210,6 @@ impl Reconciler<'_> {
             Stage::Sealed => OnStandby::Sealed,
             _ if copy.cluster_id != listing.cluster_id => OnStandby::Foreign,
             Stage::Promoted | Stage::Opened => OnStandby::Finished,
-            Stage::Copying | Stage::Cut if self.rivals.is_ceded(copy) => OnStandby::Finished,
             Stage::Copying if copy.is_ours => OnStandby::Ours,
             Stage::Cut if !self.rivals.holds(copy) => OnStandby::Cut,
             Stage::Copying | Stage::Cut => OnStandby::Taken,

@@ -138,6 +138,7 @@ pub(crate) struct Stored {
     pub opened: ByPartition<Cut>,
     pub written: BTreeSet<String>,
     pub epochs: BTreeMap<String, i32>,
+    pub holders: BTreeMap<String, i64>,
     pub positions: BTreeMap<(String, String, i32), i64>,
     pub committed_count: usize,
     pub round: Option<MirrorRound>,
@@ -149,19 +150,20 @@ pub(crate) struct Stored {
     /// What the comparison of access control finds.
     pub differences: Vec<Note>,
     pub is_access_down: bool,
-    pub is_previous_release: bool,
 }
 
 pub(crate) struct MemorySink<'a, const IS_CONTINUED: bool = false> {
     stored: &'a RefCell<Stored>,
     claims: RefCell<BTreeMap<String, i32>>,
+    /// Negative, unless it serves a mirror.
+    holder: Cell<i64>,
     /// It fails once, after so many steps: one before and one after each change.
     pub steps_left: Cell<Option<usize>>,
 }
 
 impl<'a, const IS_CONTINUED: bool> MemorySink<'a, IS_CONTINUED> {
     pub(crate) fn new(stored: &'a RefCell<Stored>) -> Self {
-        Self { stored, claims: RefCell::default(), steps_left: Cell::new(None) }
+        Self { stored, claims: RefCell::default(), holder: Cell::new(-1), steps_left: Cell::new(None) }
     }
 
     fn step(&self) -> Result<(), Error> {
@@ -219,6 +221,7 @@ impl<const IS_CONTINUED: bool> Sink for MemorySink<'_, IS_CONTINUED> {
                         .or_default()
                         .resize(*partitions as usize, MemoryLog::default());
                     self.claims.borrow_mut().entry(name.clone()).or_insert_with(|| {
+                        stored.holders.insert(name.clone(), self.holder.get());
                         *stored.epochs.entry(name.clone()).and_modify(|epoch| *epoch += 1).or_insert(1)
                     });
                 }
@@ -240,8 +243,8 @@ impl<const IS_CONTINUED: bool> Sink for MemorySink<'_, IS_CONTINUED> {
         self.stored.borrow().round.as_ref().map(|round| round.time_ms)
     }
 
-    async fn keep_round(&self, round: &MirrorRound) -> Result<Vec<Note>, Error> {
-        self.change(|stored| stored.round = Some(round.clone())).map(|()| Vec::new())
+    async fn keep_round(&self, round: &MirrorRound) -> Result<(), Error> {
+        self.change(|stored| stored.round = Some(round.clone()))
     }
 
     async fn keep_missed_tombstones(&self, topic: &Topic) -> Result<(), Error> {

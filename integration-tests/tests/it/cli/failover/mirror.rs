@@ -132,7 +132,7 @@ fn a_second_mirror_waits_unless_it_has_other_topics() {
 
 /// The data directory is that release's, and the copy is made with the requests that its mirror sends.
 #[test]
-fn a_standby_of_15119d36_is_continued_before_and_after_its_upgrade() {
+fn a_standby_of_15119d36_is_continued() {
     let (primary, place) = (broker(), crate::releases::unpack("15119d36", 10));
     let standby = release_data::options(&place.path().join("clean"), 10).start();
     produce(&primary, "t", "0\n");
@@ -145,10 +145,6 @@ fn a_standby_of_15119d36_is_continued_before_and_after_its_upgrade() {
     ottla(&primary, "topic delete gone --yes");
     ottla(&primary, "group reset billing --topic t --to 2");
     await_column(&standby, "group describe billing", "committed", &json!([2]));
-    assert_eq!(standby_health(&standby)["problems"], json!([]), "nothing new is stored at level 10");
-    assert_eq!(standby_health(&standby)["are_problems_known"], false);
-
-    ottla(&standby, "cluster upgrade --yes");
     await_problems(&standby, &["gone deleted"]);
     produce(&primary, "t", "2\n");
     await_values(&standby, "t", &["0", "1", "2"]);

@@ -32,7 +32,7 @@ fn producers_of_two_clusters_are_not_taken_for_one() {
     let mut connection = Connection::open(new.address());
     let mut send = |id, value| connection.produce(&topic, &batch(id, 0, value), 9).error_code;
     assert_eq!([send(of_new, "new"), send(of_old, "old")], [0, 0]);
-    // Kafka and earlier releases assign the same ids. A retry is still recognized.
+    // Kafka clusters assign the same ids. A retry is still recognized.
     let codes = [send(0, "first"), send(0, "first"), send(0, "second")];
     assert_eq!(codes, [0, 0, ErrorCode::OutOfOrderSequenceNumber.code()]);
     assert_eq!(values(&new, "t"), json!(["new", "old", "first"]));

@@ -68,7 +68,8 @@ impl<const IS_CONTINUED: bool> Watched for MemorySink<'_, IS_CONTINUED> {
 #[async_trait(?Send)]
 impl<const IS_CONTINUED: bool> Standby for MemorySink<'_, IS_CONTINUED> {
     fn holder(&self) -> i64 {
-        1
+        self.holder.set(1);
+        self.holder.get()
     }
 
     async fn copies(&self) -> Result<Copies, Error> {
@@ -83,6 +84,7 @@ impl<const IS_CONTINUED: bool> Standby for MemorySink<'_, IS_CONTINUED> {
                 (false, _) => Stage::Copying,
             },
             origin: name.clone(),
+            holder: stored.holders.get(name).copied().unwrap_or_default(),
             seen_ms: stored.seen_ms,
             epoch: stored.epochs[name],
             is_ours: self.claims.borrow().contains_key(name) && !self.is_taken(name),
@@ -130,13 +132,9 @@ impl<const IS_CONTINUED: bool> Standby for MemorySink<'_, IS_CONTINUED> {
         self.step().map(|()| partition.of(&self.stored.borrow().logs).bounds())
     }
 
-    async fn report(&self, problems: &[(&str, Vec<Problem>)]) -> Result<Vec<Note>, Error> {
+    async fn report(&self, problems: &[(&str, Vec<Problem>)]) -> Result<(), Error> {
         let problems = problems.iter().map(|(name, problems)| ((*name).to_owned(), problems.clone()));
-        self.change(|stored| stored.problems.extend(problems)).map(|()| Vec::new())
-    }
-
-    async fn knows_cluster_problems(&self) -> Result<bool, Error> {
-        Ok(!self.stored.borrow().is_previous_release)
+        self.change(|stored| stored.problems.extend(problems))
     }
 
     async fn decisions(&self, _: &str) -> Result<Decisions, Error> {

@@ -238,29 +238,27 @@ async fn a_loss_is_reported_until_it_is_confirmed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_difference_outlasts_restarts_and_failed_checks() {
-    for is_previous_release in [false, true] {
-        let source = source(&[("a", &[log(&[])])]);
-        let differences = vec![Note::new("user bob", "differs", "").of_access()];
-        let stored = RefCell::new(Stored { differences, is_previous_release, ..Stored::default() });
-        let open = [if is_previous_release { " other" } else { " access" }];
-        follow(&source, &sink(&stored), &Heard::default(), simulate(2 * SECOND)).await;
-        let id = stored.borrow().problems["a"][0].id().unwrap();
-        stored.borrow_mut().is_access_down = true;
-        follow(&source, &sink(&stored), &Heard::default(), async {
-            simulate(20 * SECOND).await;
-            assert_eq!(problems(&stored), open);
-            simulate(30 * SECOND).await;
-            assert_eq!(problems(&stored).len(), 2, "the failing check is a problem too");
-            stored.borrow_mut().is_access_down = false;
-            stored.borrow_mut().decisions.accepted.insert(id);
-            simulate(15 * SECOND).await;
-            assert_eq!(problems(&stored), Vec::from_iter((!is_previous_release).then_some(" accepted")));
-            stored.borrow_mut().differences[0].problem = "differs in another way".to_owned();
-            simulate(15 * SECOND).await;
-            assert_eq!(problems(&stored), open);
-        })
-        .await;
-    }
+    let source = source(&[("a", &[log(&[])])]);
+    let differences = vec![Note::new("user bob", "differs", "").of_access()];
+    let stored = RefCell::new(Stored { differences, ..Stored::default() });
+    let open = [" access"];
+    follow(&source, &sink(&stored), &Heard::default(), simulate(2 * SECOND)).await;
+    let id = stored.borrow().problems["a"][0].id().unwrap();
+    stored.borrow_mut().is_access_down = true;
+    follow(&source, &sink(&stored), &Heard::default(), async {
+        simulate(20 * SECOND).await;
+        assert_eq!(problems(&stored), open);
+        simulate(30 * SECOND).await;
+        assert_eq!(problems(&stored).len(), 2, "the failing check is a problem too");
+        stored.borrow_mut().is_access_down = false;
+        stored.borrow_mut().decisions.accepted.insert(id);
+        simulate(15 * SECOND).await;
+        assert_eq!(problems(&stored), [" accepted"]);
+        stored.borrow_mut().differences[0].problem = "differs in another way".to_owned();
+        simulate(15 * SECOND).await;
+        assert_eq!(problems(&stored), open);
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
