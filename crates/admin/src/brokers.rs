@@ -85,7 +85,7 @@ pub(crate) fn controller_by(described: &Result<Quorum, Error>, cluster: &Cluster
 pub fn offline<'a>(admin: &'a Admin, cluster: &'a ClusterInfo) -> BoxFuture<'a, Result<Vec<Broker>, Error>> {
     Box::pin(async move {
         let mut fenced = match admin.list_fenced_brokers().await {
-            // Older brokers only report those that are online.
+            // Older Kafka brokers only report those that are online.
             Err(Error::Unsupported { .. }) => Vec::new(),
             fenced => fenced?,
         };
@@ -173,7 +173,7 @@ pub fn loads(topics: &[Topic], directories: &[LogDirectory]) -> BTreeMap<i32, Lo
 /// What one broker runs, as far as it tells.
 #[derive(Default)]
 pub struct Software {
-    /// Such as `Ottla 0.1.0` or `Kafka 4.1`.
+    /// Such as `Ottla 0.2.0` or `Kafka 4.1`.
     pub version: Option<String>,
     /// With the levels that this broker supports.
     pub features: Vec<Feature>,

@@ -15,8 +15,6 @@ use crate::units::duration_text;
 
 /// From this age on, a copy is worth a warning. The alert `OttlaStandbyStale` has the same.
 const STALE_MS: i64 = 300_000;
-/// From this `ottla.version` on, a cluster stores the problems that its mirror finds.
-const PROBLEMS_LEVEL: i16 = 11;
 /// The most topics that one sentence names.
 const NAMES_MAX: usize = 5;
 
@@ -99,7 +97,7 @@ pub struct Standby {
     /// The differences that an operator has accepted.
     #[serde(serialize_with = "serialize_problems")]
     pub accepted: Vec<Problem>,
-    /// False if the cluster's `ottla.version` is too low to store them.
+    /// Always true. It is part of the documented JSON output.
     pub are_problems_known: bool,
     /// Whether the copies come from more than one cluster, as on a second standby after a failover.
     #[serde(skip)]
@@ -113,10 +111,7 @@ impl Standby {
     /// Why it is not known whether the cluster is a standby.
     pub async fn read(admin: &Admin) -> Result<Option<Standby>, String> {
         let (topics, problems) = checked("mirrored topics", PATIENCE, explain_copies(admin)).await?;
-        let Some(standby) = Standby::of(&topics, &problems, now_ms()) else { return Ok(None) };
-        let features = briefly(PATIENCE, admin.describe_features()).await.unwrap_or_default();
-        let level = features.iter().find(|it| it.name == "ottla.version").and_then(|it| it.finalized);
-        Ok(Some(Standby { are_problems_known: level >= Some(PROBLEMS_LEVEL), ..standby }))
+        Ok(Standby::of(&topics, &problems, now_ms()))
     }
 
     fn of(topics: &[ClosedTopic], problems: &[Problem], now_ms: i64) -> Option<Standby> {
@@ -151,7 +146,7 @@ impl Standby {
 
     /// `3 topics, copy 2s old (oldest: orders), 1 without a complete copy`
     pub fn summary(&self) -> String {
-        let mut text = format!("{} topic{}", self.topics, if self.topics == 1 { "" } else { "s" });
+        let mut text = counted(self.topics, "topic");
         if let (Some(age_ms), Some(topic)) = (self.age_ms, &self.oldest_topic) {
             text += &format!(", copy {} old (oldest: {topic})", duration_text(age_ms));
         } else if self.oldest_topic.is_some() {
@@ -162,13 +157,10 @@ impl Standby {
         }
         if !self.problems.is_empty() {
             let count = self.problems.len();
-            text += &format!(", {count} problem{}", if count == 1 { "" } else { "s" });
+            text += &format!(", {}", counted(count, "problem"));
         }
         if !self.accepted.is_empty() {
             text += &format!(", {}", counted(self.accepted.len(), "accepted difference"));
-        }
-        if !self.are_problems_known {
-            text += &format!(", problems unknown (they require ottla.version {PROBLEMS_LEVEL})");
         }
         text
     }

@@ -58,7 +58,7 @@ pub struct History {
     pub series: BTreeMap<Subject, Series>,
     /// Since when all brokers that have answered are running, at most as far back as was asked for.
     pub since_ms: i64,
-    /// The brokers that are down, did not answer in time, or are too old to have a history.
+    /// The brokers that are down or did not answer in time.
     pub silent_brokers: Vec<i32>,
     /// Whether something was forgotten or left out for lack of room, so that an absence proves nothing.
     pub is_incomplete: bool,
@@ -67,7 +67,7 @@ pub struct History {
 }
 
 impl History {
-    /// `None` if no broker keeps a history: Kafka, and Ottla 0.1.0.
+    /// `None` if no broker keeps a history, as in Kafka.
     ///
     /// # Errors
     /// Errors that keep all brokers from answering.

@@ -14,8 +14,7 @@ use crate::names::is_near;
 use crate::times::now_ms;
 
 /// What to say of a cluster that answers [`Error::Unsupported`].
-pub const NOT_REMEMBERED: &str =
-    "this cluster does not record recent errors (Kafka and older releases of Ottla do not)";
+pub const NOT_REMEMBERED: &str = "this cluster does not record recent errors (Kafka does not)";
 const OWN_ONLY: &str =
     "other users' errors are not shown: that requires the Describe permission on the cluster";
 /// An error that last occurred longer ago may be mended. Clients ask for metadata this often by default.

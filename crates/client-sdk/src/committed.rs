@@ -13,7 +13,6 @@ use ottla_protocol::generated::offset_commit::{
 use ottla_protocol::generated::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestTopic, OffsetFetchResponse,
 };
-use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::wire::{Message, Str};
 
 use crate::client::Client;
@@ -199,15 +198,7 @@ pub(crate) fn commit_copied<'a>(
                 })
                 .collect()
         };
-        match send(client, group, &request, (0, 0), results).await {
-            // An older coordinator knows them by their leader epoch.
-            Err(Error::Unsupported { .. }) => {
-                let mut marked = offsets.to_vec();
-                marked.iter_mut().for_each(|(_, committed)| committed.leader_epoch = LeaderEpoch::COPIED.0);
-                commit_with_metadata(client, &Committer::without_membership(group), &marked).await
-            }
-            sent => sent,
-        }
+        send(client, group, &request, (0, 0), results).await
     })
 }
 

@@ -11,7 +11,7 @@ use crate::client::{Route, SILENCE_MAX};
 use crate::{Broker, Client, Error};
 
 /// Makes the client send its administrative requests to a broker that has applied all changes made before this call, and returns
-/// that broker's address. `None` if no broker can confirm that. Brokers of Kafka and of earlier releases cannot check, and are trusted.
+/// that broker's address. `None` if no broker can confirm that. Kafka's brokers cannot check, and are trusted.
 ///
 /// # Errors
 /// When no broker responds to a request for metadata.

@@ -373,7 +373,7 @@ impl Error {
             Error::Connection { source, .. } => {
                 matches!(source, ClientError::Closed(_) | ClientError::Timeout(_))
             }
-            // Older brokers lack the field `ChangedNothing`, and say it only in words.
+            // These errors keep only the message of the response, which says whether the request has changed nothing.
             Error::Topic { code: ErrorCode::RequestTimedOut, message, .. }
             | Error::Refused { code: ErrorCode::RequestTimedOut, message, .. } => {
                 message.as_ref().is_none_or(|said| !said.ends_with(CHANGED_NOTHING))
@@ -515,9 +515,7 @@ fn unsupported(api: &str, (needed_min, needed_max): (i16, i16), served: Option<(
     let is_ours = ApiKey::ALL.iter().any(|key| key.name() == api && key.code() >= OWN_API_KEY_MIN);
     let serves = match served {
         None if is_ours => {
-            return format!(
-                "does not support {api}: only Ottla has this, and an older release of Ottla may lack it too"
-            );
+            return format!("does not support {api}: only Ottla has this");
         }
         None => format!("does not support {api}"),
         Some((first, last)) => format!("supports {api} in versions {first} to {last}"),
@@ -743,7 +741,7 @@ mod tests {
         };
         assert_eq!(
             said("ExplainGroupsRequest", None),
-            "broker db1:9092 does not support ExplainGroups: only Ottla has this, and an older release of Ottla may lack it too"
+            "broker db1:9092 does not support ExplainGroups: only Ottla has this"
         );
         assert_eq!(
             said("ExplainGroupsRequest", Some((0, 0))),

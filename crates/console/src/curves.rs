@@ -152,9 +152,7 @@ impl<'a> Curves<'a> {
 
 /// What stands in the place of something for which there is no history.
 pub(crate) fn only_ottla(what: &str) -> Html {
-    let hint = format!(
-        "This cluster keeps no history of {what}. That requires Ottla 0.1.1 or later with history enabled."
-    );
+    let hint = format!("This cluster keeps no history of {what}. That requires Ottla with history enabled.");
     page::card("", page::empty("Not available on this cluster", &hint))
 }
 

@@ -27,10 +27,7 @@ async fn list(visit: Visit) -> Page {
         Ok(listed) => table(&visit, listed),
         Err(Error::Unsupported { .. }) => page::card(
             "",
-            page::empty(
-                "Not available on this cluster",
-                "Kafka and older Ottla releases do not keep a list of recent errors.",
-            ),
+            page::empty("Not available on this cluster", "Kafka does not keep a list of recent errors."),
         ),
         Err(error) => html! { div.stack #errors data-live { (page::error(&error)) } },
     };

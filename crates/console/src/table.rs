@@ -7,19 +7,6 @@ use maud::{Html, html};
 use crate::page;
 use crate::visit::Visit;
 
-/// The former and the current names of columns. Saved links may still sort by the former.
-const RENAMED_COLUMNS: [(&str, &str); 9] = [
-    ("full", "used"),
-    ("lag-then", "new-lag"),
-    ("level-of-the-cluster", "finalized-level"),
-    ("logs-in-by", "mechanisms"),
-    ("now", "current"),
-    ("read-by", "consumer"),
-    ("supported-here", "supported-levels"),
-    ("trouble", "problem"),
-    ("volume", "capacity"),
-];
-
 /// What a cell is sorted by.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
@@ -95,10 +82,7 @@ impl Order {
     /// From a column's name, with a minus before it for the descending order.
     fn parse(text: &str, headers: &[&str]) -> Option<Order> {
         let name = text.strip_prefix('-').unwrap_or(text);
-        let find =
-            |name: &str| headers.iter().position(|header| !header.is_empty() && column_name(header) == name);
-        let column =
-            find(name).or_else(|| find(RENAMED_COLUMNS.iter().find(|(former, _)| *former == name)?.1))?;
+        let column = headers.iter().position(|header| !header.is_empty() && column_name(header) == name)?;
         Some(Order { column, is_descending: name != text })
     }
 
@@ -243,13 +227,5 @@ mod tests {
         for text in ["", "-", "size", "--name"] {
             assert_eq!(Order::parse(text, &["Name", ""]), None, "{text}");
         }
-    }
-
-    #[test]
-    fn a_link_with_the_former_name_of_a_column_still_sorts() {
-        assert_eq!(
-            Order::parse("-lag-then", &["#New", "#New lag"]),
-            Some(Order { column: 1, is_descending: true })
-        );
     }
 }

@@ -154,13 +154,11 @@ impl HealthSurvey {
     }
 
     fn add(&mut self, answers: Answers) {
-        let is_ottla = answers.values().any(|it| matches!(it, Answer::Report(_)));
         let (mut budgets, mut down) = (Vec::new(), Vec::new());
         for (id, answer) in answers {
             let is_online = self.is_online(id);
             let report = match answer {
                 Answer::Report(report) => *report,
-                Answer::Unsupported if is_ottla => BrokerHealth::default(),
                 Answer::Unsupported => continue,
                 Answer::NotAuthorized => {
                     self.note_not_authorized();
@@ -186,14 +184,8 @@ impl HealthSurvey {
             self.storage_problems.extend(report.problems);
             self.storage_warnings.extend(report.warnings);
             self.disks.extend(report.disks.iter().map(|it| DiskActivity::of(id, it)));
-            match report.availability {
-                Some(it) => {
-                    self.blocked_writes.extend(it.blocked_writes.iter().map(|it| BlockedWrites::of(id, it)))
-                }
-                None => self.incomplete.push(format!(
-                    "broker {id} runs a release that does not report broken links or blocked writes"
-                )),
-            }
+            let blocked = report.availability.iter().flat_map(|it| &it.blocked_writes);
+            self.blocked_writes.extend(blocked.map(|it| BlockedWrites::of(id, it)));
         }
         self.broken_links.retain(|link| !down.contains(&link.peer));
         self.nearly_full_budgets = nearly_full(budgets);
@@ -510,9 +502,6 @@ mod tests {
         assert_eq!(incomplete(Answer::Unsupported, Answer::Unsupported), "");
         assert_eq!(incomplete(Answer::NotAuthorized, Answer::NotAuthorized), NOT_AUTHORIZED);
         assert_eq!(incomplete(report(9, &[]), Answer::Missing), "broker 2 did not report its state");
-        assert!(
-            incomplete(report(9, &[]), Answer::Report(Box::default())).starts_with("broker 2 runs a release")
-        );
     }
 
     #[test]

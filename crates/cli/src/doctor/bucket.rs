@@ -53,10 +53,7 @@ fn judge(broker: &Broker, storage: RemoteStorage) -> Option<Check> {
     let step = Check { broker: Some(id), ..Step::Bucket.at(&broker.address()) };
     Some(match (storage.place, storage.problem) {
         (None, None) => return None,
-        (Some(place), None) => match storage.warning {
-            None => step.ok(format!("broker {id} can use {place}")),
-            Some(warning) => step.warning(format!("broker {id} can use {place}, but {warning}")).remedy("upgrade all nodes, then run `ottla cluster upgrade`"),
-        },
+        (Some(place), None) => step.ok(format!("broker {id} can use {place}")),
         (Some(place), Some(problem)) => {
             step.failed(UNHEALTHY, format!("broker {id} cannot use {place}")).evidence(problem).remedy(
                 "check the bucket, and the broker's address and credentials for it: until this is fixed, its disks may fill up and old records may be unreadable",

@@ -84,7 +84,7 @@ pub fn of_broker(id: i32, settings: &Settings) -> Vec<Finding> {
             "any user with the Alter permission on the cluster can inject faults (ottla.faults.enable)";
         say(severity, format!("broker {id}"), what, "outside of tests, remove ottla.faults.enable");
     }
-    // Kafka and older releases do not have the setting.
+    // Kafka does not have the setting.
     if value(settings, audit::SETTING).trim().eq_ignore_ascii_case("false")
         && !value(settings, "authorizer.class.name").is_empty()
     {

@@ -276,7 +276,7 @@ impl Admin {
     /// `cordoned.log.dirs` to `*` or to the empty list. With Ottla, the broker also hands over its leaderships, and it may be offline.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the broker is not registered, or the cluster's feature level is too low.
+    /// [`Error::Refused`] if the broker is not registered.
     pub async fn set_cordoned(&self, broker: i32, is_cordoned: bool) -> Result<(), Error> {
         let dirs = if is_cordoned { "*" } else { "" };
         let change = ConfigChange::Set("cordoned.log.dirs".to_owned(), dirs.to_owned());

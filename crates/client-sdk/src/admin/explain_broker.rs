@@ -56,7 +56,7 @@ pub struct ErrorFilter {
 pub struct Report<T> {
     /// The answers of all brokers together.
     pub entries: Vec<T>,
-    /// The brokers that did not answer in time, or are too old to know.
+    /// The brokers that did not answer in time.
     pub silent_brokers: Vec<i32>,
     /// Whether something was forgotten early or left out for lack of room, so that an absence proves nothing.
     pub is_incomplete: bool,
@@ -171,7 +171,7 @@ pub struct RemoteStorage {
     pub place: Option<String>,
     /// Why it cannot use that place, or needs one; `None` if all is well.
     pub problem: Option<String>,
-    /// What the bucket is not protected from.
+    /// Always `None`.
     pub warning: Option<String>,
 }
 
@@ -193,7 +193,7 @@ impl StorageProblem {
     }
 }
 
-/// The history of each broker, with its id; `None` from one of 0.1.0.
+/// The history of each broker, with its id.
 ///
 /// # Errors
 /// As for [`Admin::list_errors`].
@@ -216,9 +216,9 @@ pub struct BrokerHealth {
     pub problems: Vec<StorageProblem>,
     /// As from [`Admin::list_storage_warnings`].
     pub warnings: Vec<StorageProblem>,
-    /// `None` from a broker of an earlier release.
+    /// What keeps the broker from replicating and committing.
     pub availability: Option<ExplainedAvailability>,
-    /// Empty from a broker of an earlier release.
+    /// The recent activity of its disks.
     pub disks: Vec<ExplainedDisk>,
 }
 
@@ -357,7 +357,7 @@ impl Admin {
         self.report(&request, entries).await
     }
 
-    /// Full disks, buckets that are not used, and tiered records that are known to be unreadable. Brokers of 0.1.0 report none.
+    /// Full disks, buckets that are not used, and tiered records that are known to be unreadable.
     ///
     /// # Errors
     /// As for [`Admin::list_budgets`].
@@ -369,8 +369,7 @@ impl Admin {
         self.report(&request, entries).await
     }
 
-    /// What operators should know about storage that works: committed records that a replica has set aside. Brokers before 0.1.2
-    /// report none.
+    /// What operators should know about storage that works: committed records that a replica has set aside.
     ///
     /// # Errors
     /// As for [`Admin::list_budgets`].
@@ -390,7 +389,7 @@ impl Admin {
         Ok(explain_copies(self).await?.0)
     }
 
-    /// The release of Ottla that a broker runs, such as `0.1.0`.
+    /// The release of Ottla that a broker runs, such as `0.2.0`.
     ///
     /// # Errors
     /// [`Error::Unsupported`] as for [`Admin::list_errors`]; errors that keep the broker from answering, without a second attempt.

@@ -214,7 +214,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`Error::Refused`] with `InvalidRequest` for a value that is not greater than 0, or a key that does not fit
-    /// the entity; with `ClusterAuthorizationFailed`; with `UnsupportedVersion` below level 7 of `ottla.version`.
+    /// the entity; with `ClusterAuthorizationFailed`.
     pub async fn set_quotas(&self, entity: &QuotaEntity, values: &[(QuotaKey, f64)]) -> Result<(), Error> {
         let set =
             |&(key, value): &(QuotaKey, f64)| OpData { key: key.name().into(), value, ..OpData::default() };

@@ -75,7 +75,7 @@ impl Admin {
     /// Makes this cluster the owner of `broker`'s bucket. Any other copy of the cluster stops uploading there; its files are kept.
     ///
     /// # Errors
-    /// As for [`Admin::describe_bucket`]; [`Error::Refused`] below `ottla.version` 10, or if the location has none of the uploads.
+    /// As for [`Admin::describe_bucket`]; [`Error::Refused`] if the location has none of the uploads.
     pub async fn claim_bucket(&self, broker: i32) -> Result<TierBucket, Error> {
         self.manage_bucket(broker, CLAIM).await
     }

@@ -18,7 +18,7 @@ use crate::{Client, Error};
 const CONNECT_MAX: Duration = Duration::from_secs(3);
 /// What a broker answers whose registry is off.
 const OFF: u16 = 501;
-const UNSUPPORTED: &str = "this cluster has no schema registry of its own, being Kafka or an older Ottla: name one with --registry URL";
+const UNSUPPORTED: &str = "this cluster has no schema registry of its own: name one with --registry URL";
 const NOWHERE: &str = "this cluster's schema registry is off: set ottla.registry.listener=HOST:PORT on its brokers, \
     or name another registry with --registry URL";
 
