@@ -1,12 +1,11 @@
 //! How points in time are read and written. They are in milliseconds since 1970.
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
+use ottla_protocol::text::span;
 
-use crate::units::{duration_in_sentence, parse_duration};
+use crate::units::parse_duration;
 
 pub fn now_ms() -> i64 {
     Timestamp::now().as_millisecond()
@@ -14,8 +13,7 @@ pub fn now_ms() -> i64 {
 
 /// `3 min ago`
 pub fn ago(timestamp_ms: i64) -> String {
-    let ms = now_ms().saturating_sub(timestamp_ms).try_into().unwrap_or(0);
-    format!("{} ago", duration_in_sentence(Duration::from_millis(ms)))
+    format!("{} ago", span(now_ms().saturating_sub(timestamp_ms)))
 }
 
 /// `2026-01-31T12:00:00.123Z`; `None` beyond the calendar.

@@ -67,31 +67,20 @@ pub(crate) fn milliseconds(text: &str) -> Option<Amount> {
     (first.whole > second.whole).then_some(Amount { whole, is_exact: first.is_exact && second.is_exact })
 }
 
-/// The units in which durations are written, each with its sign and its word.
-const WRITTEN_UNITS: [(i128, &str, &str); 4] =
-    [(DAY_MS as i128, "d", "days"), (3_600_000, "h", "h"), (60_000, "m", "min"), (1_000, "s", "s")];
-
-/// The largest unit of which there are at least two, and the smaller ones.
-fn units_of(ms: i128) -> impl Iterator<Item = (i128, &'static str, &'static str)> {
-    WRITTEN_UNITS.into_iter().filter(move |(unit_ms, ..)| ms >= 2 * unit_ms)
-}
+/// The units in which durations are written.
+const WRITTEN_UNITS: [(i128, &str); 4] =
+    [(DAY_MS as i128, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
 
 /// Milliseconds, rounded down to two units at most: `90s`, `3m20s`, `7d`.
 pub fn duration_text(ms: impl Into<i128>) -> String {
     let ms = ms.into();
-    let mut units = units_of(ms);
-    let Some((unit_ms, unit, _)) = units.next() else { return format!("{ms}ms") };
-    match units.next().filter(|(next_ms, ..)| ms % unit_ms >= *next_ms) {
-        Some((next_ms, next, _)) => format!("{}{unit}{}{next}", ms / unit_ms, ms % unit_ms / next_ms),
+    // The largest unit of which there are at least two, and the smaller ones.
+    let mut units = WRITTEN_UNITS.into_iter().filter(|(unit_ms, _)| ms >= 2 * unit_ms);
+    let Some((unit_ms, unit)) = units.next() else { return format!("{ms}ms") };
+    match units.next().filter(|(next_ms, _)| ms % unit_ms >= *next_ms) {
+        Some((next_ms, next)) => format!("{}{unit}{}{next}", ms / unit_ms, ms % unit_ms / next_ms),
         None => format!("{}{unit}", ms / unit_ms),
     }
-}
-
-/// Only the first unit of [`duration_text`], as the client crate's findings spell it: `3 min`.
-pub(crate) fn duration_in_sentence(duration: Duration) -> String {
-    let ms = duration.as_millis() as i128;
-    let (unit_ms, _, word) = units_of(ms).next().unwrap_or(WRITTEN_UNITS[3]);
-    format!("{} {word}", ms / unit_ms)
 }
 
 /// A count, optionally with a unit: `500`, `10k`, `2M` (thousands and millions).

@@ -19,6 +19,7 @@ use std::time::Duration;
 use ottla_client_sdk::internals::gap;
 use ottla_client_sdk::{Admin, ConfigEntry, Error, Resource};
 pub use ottla_client_sdk::{Cause, Finding};
+use ottla_protocol::text::span;
 
 use crate::health::HealthSurvey;
 use crate::lookups::{PATIENCE, briefly};
@@ -94,8 +95,4 @@ async fn topic_settings(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> 
         }
     };
     briefly(2 * PATIENCE, lookup).await?
-}
-
-fn span(ms: i64) -> String {
-    crate::units::duration_in_sentence(Duration::from_secs(ms.max(0).unsigned_abs() / 1000))
 }

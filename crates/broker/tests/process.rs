@@ -246,7 +246,6 @@ async fn the_authorizer_has_its_effect_however_the_file_was_saved() {
         (text.as_bytes().to_vec(), denied),
         (wide(text, u16::to_le_bytes), denied),
         (wide(text, u16::to_be_bytes), denied),
-        (wide(&text[3..], u16::to_le_bytes), denied),
         (wide(&text.replace("root", "ANONYMOUS"), u16::to_le_bytes), ErrorCode::None),
     ] {
         let directory = tempfile::tempdir().unwrap();

@@ -101,14 +101,10 @@ fn path_of_url(text: &str) -> Option<&str> {
 
 /// Programs that make such URLs write `%20` for a blank.
 fn decoded(path: &str) -> Option<Cow<'_, str>> {
-    let mut parts = path.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8(bytes).ok().filter(|path| !path.contains(char::is_control)).map(Cow::Owned)
+    // The library would leave a stray `%` as it is.
+    let is_escape = |part: &str| part.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2;
+    let decoded = percent_encoding::percent_decode_str(path).decode_utf8().ok()?;
+    (path.split('%').skip(1).all(is_escape) && !decoded.contains(char::is_control)).then_some(decoded)
 }
 
 /// Why the text can hardly be meant.

@@ -186,10 +186,10 @@ pub fn ask(question: &str) -> Result<String> {
 /// When the file cannot be read, or is empty.
 pub fn read(path: &Path) -> Result<String> {
     let path = typed::path(path);
-    let text = read_text(&path)?;
+    let text = read_text(&path)?.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines: Vec<&str> = text.lines().collect();
     while lines.len() > 1 && lines.pop_if(|last| last.trim().is_empty()).is_some() {}
-    match lines.join("\n").trim_end_matches('\r') {
+    match lines.join("\n").as_str() {
         "" => {
             bail!("{}: the file contains no password; expected the password on a single line", path.display())
         }

@@ -25,6 +25,7 @@ use ottla_admin::times;
 use ottla_admin::units;
 use ottla_client_sdk::{Acks, Compression, Delivery, Error, ErrorCode, Partitioner, Receipt, Record};
 use ottla_protocol::text::counted_as;
+use ottla_transport::token_bucket::{Rate, TokenBucket};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
@@ -47,8 +48,8 @@ pub use transaction::{abort_cause, until_visible};
 const BUFFER_BYTES_MIN: usize = 32 << 20;
 /// Maximum number of outstanding acknowledgements.
 const DELIVERIES_MAX: usize = 100_000;
-/// A limiter that is later than this and does not catch up continues from the current time.
-const LATE_MAX: Duration = Duration::from_millis(100);
+/// So much of a pause is made up for by a higher rate.
+const RATE_BURST: Duration = Duration::from_millis(100);
 /// How long a signal still leaves for acknowledgements that are about to arrive.
 const LAST_ACKS_MAX: Duration = Duration::from_millis(500);
 /// Maximum number of different reasons for missing acknowledgements that are printed.
@@ -284,7 +285,7 @@ pub async fn run(mut args: ProduceArgs, session: &mut Session) -> Result<ExitCod
 }
 
 fn records(count: u64) -> String {
-    format!("{count} record{}", if count == 1 { "" } else { "s" })
+    ottla_protocol::text::counted(count, "record")
 }
 
 /// Names the rights that are missing, if the cluster does not even describe the topic.
@@ -328,7 +329,7 @@ async fn send_all(
     check_files(args, &mut checks).await?;
     let progress = Progress::of_files(&args.files);
     let mut progress = if args.verbose { progress.beside_data() } else { progress };
-    let mut limiter = args.rate.map(RateLimiter::at_most);
+    let mut limiter = args.rate.map(RateLimiter::new);
     for input in Input::open(&args.files)? {
         if args.whole {
             let value = input.whole().await?;
@@ -426,38 +427,24 @@ async fn prepare(args: &ProduceArgs, parsed: &mut ParsedRecord, checks: &mut Che
 
 /// Limits the number of records per second, evenly.
 pub struct RateLimiter {
-    began: Instant,
-    rate: u64,
-    count: u64,
-    /// Whether delays are made up for by a higher rate.
-    catches_up: bool,
+    rate: Rate,
+    bucket: TokenBucket,
 }
 
 impl RateLimiter {
-    /// Starts a limiter. `rate` must not be 0.
-    pub fn new(rate: u64) -> RateLimiter {
-        RateLimiter { began: Instant::now(), rate, count: 0, catches_up: true }
+    /// Starts a limiter. `per_second` must not be 0.
+    pub fn new(per_second: u64) -> RateLimiter {
+        let rate = Rate { per_second: per_second as f64, burst: RATE_BURST };
+        RateLimiter { rate, bucket: TokenBucket::empty(rate, Instant::now().into_std()) }
     }
 
-    /// A limiter that never exceeds the rate, even after a pause.
-    pub fn at_most(rate: u64) -> RateLimiter {
-        RateLimiter { catches_up: false, ..RateLimiter::new(rate) }
-    }
-
-    /// Waits until the next record is due, and returns when that was.
-    pub async fn wait(&mut self) -> Instant {
-        let turn = self.began + Duration::from_secs_f64(self.count as f64 / self.rate as f64);
-        self.count += 1;
-        let late = turn.elapsed();
-        if !self.catches_up && late > LATE_MAX {
-            self.began += late;
-            return turn + late;
-        }
+    /// Waits until the next record is due.
+    pub async fn wait(&mut self) {
+        let wait = self.bucket.take_turn(self.rate, Instant::now().into_std());
         // Timers have a resolution of a millisecond. What is due by then is sent now.
-        if turn > Instant::now() + Duration::from_millis(1) {
-            tokio::time::sleep_until(turn).await;
+        if wait > Duration::from_millis(1) {
+            tokio::time::sleep(wait).await;
         }
-        turn
     }
 }
 

@@ -113,5 +113,5 @@ fn record_link(visit: &Visit, topic: &str, partition: i32, offset: i64) -> Strin
 }
 
 fn counted(count: usize, one: &str, many: &str) -> String {
-    format!("{} {}", count_text(count as i64), if count == 1 { one } else { many })
+    ottla_protocol::text::counted_as(count_text(count as i64), one, many)
 }

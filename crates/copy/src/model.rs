@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+pub(crate) use ottla_admin::times::now_ms;
 use ottla_client_sdk::{Acl, Quota};
 use ottla_protocol::records::BatchHeader;
 use serde::{Deserialize, Serialize};
@@ -168,10 +169,6 @@ pub(crate) type ByPartition<T> = BTreeMap<String, Vec<T>>;
 
 pub(crate) fn by_partition<T>(topics: &[Topic], value: impl Fn(Partition<'_>) -> T) -> ByPartition<T> {
     topics.iter().map(|topic| (topic.name.clone(), topic.each_partition().map(&value).collect())).collect()
-}
-
-pub(crate) fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
 }
 
 /// A round of a mirror that is complete: the sink has all records and positions that the source had at its time.

@@ -145,8 +145,7 @@ pub(crate) fn masked(size: usize) -> String {
 fn hex_string(bytes: &[u8]) -> String {
     let shown = &bytes[..bytes.len().min(crate::limits::REST_BYTES_MAX)];
     let more = if shown.len() < bytes.len() { "..." } else { "" };
-    let digits: String = shown.iter().map(|byte| format!("{byte:02x}")).collect();
-    digits + more
+    hex::encode(shown) + more
 }
 
 fn object(out: &mut dyn Write, nodes: &[Node]) -> io::Result<()> {

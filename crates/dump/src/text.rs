@@ -237,12 +237,7 @@ impl TextWriter<'_> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len() * 3);
-    for byte in bytes {
-        // Writing to a string does not fail.
-        write!(out, "{byte:02x} ").unwrap_or_default();
-    }
-    out
+    bytes.chunks(1).map(|byte| hex::encode(byte) + " ").collect()
 }
 
 fn frame_title(frame: &Frame) -> String {

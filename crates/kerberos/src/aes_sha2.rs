@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     fn bytes(hex: &str) -> Vec<u8> {
-        (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+        hex::decode(hex).unwrap()
     }
 
     /// Checks the vectors of RFC 8009, appendix A. Each sample is a confounder and a ciphertext.

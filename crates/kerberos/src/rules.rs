@@ -1,6 +1,6 @@
 //! `sasl.kerberos.principal.to.local.rules`: the first rule that matches a principal determines its user name.
 
-use ottla_transport::tls::{JavaPattern, Undecided};
+use ottla_pattern::java::{JavaPattern, Undecided};
 
 use crate::{Principal, Refusal};
 

@@ -1,7 +1,11 @@
 //! Regular expressions as Kafka's brokers read them: in the syntax of RE2/J, and matching whole names. Clients choose them, so compiling
 //! one costs little whatever it is, and matching can be interrupted anywhere.
+//!
+//! Settings and JSON schemas use Java's syntax instead, for which there is the module `java`.
 
 mod classes;
+#[cfg(feature = "java")]
+pub mod java;
 mod parser;
 
 use regex_automata::hybrid::LazyStateID;

@@ -1,8 +1,9 @@
-//! Text from people: files in whatever encoding an editor or a shell has saved them, and names that others have chosen.
-//! Also counts in messages for people.
+//! Text from people: the content of files, and names that others have chosen. Also counts and durations in messages.
 
 use std::borrow::Cow;
 use std::fmt::Display;
+
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
 
 /// A count with a regular noun: `1 unread record`, `2 unread records`.
 pub fn counted(count: impl Display, noun: &str) -> String {
@@ -15,95 +16,88 @@ pub fn counted_as(count: impl Display, singular: &str, plural: &str) -> String {
     format!("{count} {}", if count == "1" { singular } else { plural })
 }
 
-/// How a file encodes its text.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
-    /// UTF-8, or another encoding in which ASCII stands for itself.
-    Bytes,
-    /// UTF-16 with the low byte first, as PowerShell's `>` and Notepad's "Unicode" write it.
-    Utf16Le,
-    /// UTF-16 with the high byte first.
-    Utf16Be,
-}
-
-impl Encoding {
-    /// The encoding that a byte order mark at the start of `bytes` names, and the length of that mark.
-    pub fn of_mark(bytes: &[u8]) -> Option<(Encoding, usize)> {
-        match bytes {
-            [0xef, 0xbb, 0xbf, ..] => Some((Encoding::Bytes, 3)),
-            [0xff, 0xfe, ..] => Some((Encoding::Utf16Le, 2)),
-            [0xfe, 0xff, ..] => Some((Encoding::Utf16Be, 2)),
-            _ => None,
-        }
-    }
-
-    /// The encoding of a file that is known to be text. Without a mark, UTF-16 shows by the zero byte in its first character.
-    fn of_text(bytes: &[u8]) -> (Encoding, usize) {
-        Encoding::of_mark(bytes).unwrap_or(match bytes {
-            [1..=0xff, 0, ..] => (Encoding::Utf16Le, 0),
-            [0, 1..=0xff, ..] => (Encoding::Utf16Be, 0),
-            _ => (Encoding::Bytes, 0),
-        })
+/// A duration in a sentence, rounded down to the largest unit of which it has at least two: `90 s`, `3 min`.
+pub fn span(ms: i64) -> String {
+    let seconds = ms.max(0) / 1000;
+    match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
     }
 }
 
 /// Why a file is not text. It never quotes the file, which may contain passwords.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    /// An odd number of bytes, or half of a surrogate pair.
-    #[error("it begins as UTF-16, but does not continue so; save it as UTF-8")]
-    BrokenUtf16,
+    /// Bytes that stand for no character.
+    #[error("line {line} is not valid {encoding}; save the file as UTF-8")]
+    Malformed {
+        /// From 1.
+        line: usize,
+        /// The name of the encoding in which the file was read.
+        encoding: &'static str,
+    },
     /// A zero character.
-    #[error(
-        "line {line} has zero bytes, as when PowerShell's >> has appended UTF-16 to another encoding; save the file as UTF-8"
-    )]
+    #[error("line {line} has zero bytes, as UTF-16 without a byte order mark does; save the file as UTF-8")]
     ZeroBytes {
         /// From 1.
         line: usize,
     },
-    /// Lines of ASCII, read as UTF-16.
-    #[error("it begins as UTF-16, but line {line} was appended in another encoding; save the file as UTF-8")]
-    MixedUtf16 {
-        /// From 1.
-        line: usize,
-    },
 }
 
-/// Decodes a text file: UTF-8 or UTF-16, with or without a byte order mark, and otherwise Latin-1, like Java. Line ends are kept,
-/// except in a file without LF: there CR ends lines, as in Excel's "CSV (Macintosh)", and becomes LF.
+/// Decodes a text file. It is in UTF-8, unless it begins with the byte order mark of UTF-16. The mark is dropped; line ends are kept.
 ///
 /// # Errors
-/// A file that mixes encodings, of which a part would be misread, or that is not text.
+/// The first line that is not text in that encoding.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
-    let (encoding, mark) = Encoding::of_text(bytes);
-    let bytes = &bytes[mark..];
-    let text = match encoding {
-        Encoding::Utf16Le => decode_utf16(bytes, u16::from_le_bytes)?,
-        Encoding::Utf16Be => decode_utf16(bytes, u16::from_be_bytes)?,
-        Encoding::Bytes => match std::str::from_utf8(bytes) {
-            Ok(text) => text.to_owned(),
-            Err(_) => bytes.iter().map(|&byte| char::from(byte)).collect(),
-        },
-    };
-    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
-    match text.split('\n').position(|line| line.contains('\0')) {
-        Some(index) => Err(NotText::ZeroBytes { line: index + 1 }),
-        // Files that were joined with `cat` have a mark at the start of each part.
-        None => Ok(text.replace("\n\u{feff}", "\n")),
+    let mut text = String::new();
+    Decoder::default().decode(bytes, true, &mut text)?;
+    Ok(text)
+}
+
+/// Whether `bytes` begin with the byte order mark of UTF-8 or UTF-16.
+pub fn has_byte_order_mark(bytes: &[u8]) -> bool {
+    Encoding::for_bom(bytes).is_some()
+}
+
+/// [`decode`] for a file that arrives in pieces.
+pub struct Decoder {
+    decoder: encoding_rs::Decoder,
+    /// The line in which the text so far ends.
+    line: usize,
+}
+
+impl Default for Decoder {
+    fn default() -> Self {
+        Self { decoder: UTF_8.new_decoder(), line: 1 }
     }
 }
 
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NotText> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return Err(NotText::BrokenUtf16) };
-    let units: Vec<u16> = pairs.iter().map(|&pair| unit(pair)).collect();
-    // Appended ASCII has no line feed of UTF-16, so it is the last line. It reads as Chinese, and its settings would be lost.
-    let lines = units.split(|&unit| unit == u16::from(b'\n'));
-    let last = &bytes[bytes.len() - 2 * lines.clone().next_back().map_or(0, <[u16]>::len)..];
-    let is_ascii = |byte: &u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-    if last.iter().all(is_ascii) && last.contains(&b'=') {
-        return Err(NotText::MixedUtf16 { line: lines.count() });
+impl Decoder {
+    /// Appends the text of the next piece to `text`. It must not be called again after the last piece, or after an error.
+    ///
+    /// # Errors
+    /// As for [`decode`]. The text before the error has been appended.
+    pub fn decode(&mut self, piece: &[u8], is_last: bool, text: &mut String) -> Result<(), NotText> {
+        let start = text.len();
+        let bytes_max = self.decoder.max_utf8_buffer_length_without_replacement(piece.len());
+        text.reserve(bytes_max.expect("the piece is in memory, so its size is far from overflowing"));
+        let (result, _) = self.decoder.decode_to_string_without_replacement(piece, text, is_last);
+        let zero = text[start..].find('\0');
+        if let Some(zero) = zero {
+            text.truncate(start + zero);
+        }
+        self.line += text[start..].matches('\n').count();
+        match result {
+            _ if zero.is_some() => Err(NotText::ZeroBytes { line: self.line }),
+            DecoderResult::InputEmpty => Ok(()),
+            DecoderResult::Malformed(..) => {
+                Err(NotText::Malformed { line: self.line, encoding: self.decoder.encoding().name() })
+            }
+            DecoderResult::OutputFull => unreachable!("room for the longest text was reserved"),
+        }
     }
-    String::from_utf16(&units).map_err(|_| NotText::BrokenUtf16)
 }
 
 /// Whether a terminal or an editor acts on this character instead of showing it: control characters, separators of lines, and

@@ -26,3 +26,4 @@ pub mod proxy;
 #[cfg(feature = "server")]
 pub mod server;
 pub mod tls;
+pub mod token_bucket;

@@ -181,13 +181,6 @@ pub const CERTIFICATES_PAUSE: Duration = Duration::from_secs(1);
 /// How often a warning about unusable files with keys and certificates is repeated.
 pub const CERTIFICATES_NOTICE_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Longest subject of a certificate to which a pattern of `ssl.principal.mapping.rules` is applied.
-pub const SUBJECT_BYTES_MAX: usize = 4096;
-/// How often one search in a subject may go back to try another way. Only look-around, back references and the like do that.
-pub const PATTERN_BACKTRACKS_MAX: usize = 100_000;
-/// Maximum number of places in a subject that one rule replaces. Useful rules have one or two.
-pub const PATTERN_MATCHES_MAX: usize = 16;
-
 /// Maximum size of a file with keys or certificates. All authorities of a system take a quarter of it.
 pub const STORE_BYTES_MAX: u64 = 1024 * 1024;
 

@@ -1,10 +1,10 @@
 //! Requests to the token endpoint of an OAuth provider (RFC 6749), and its responses.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use crate::http::{Endpoint, FetchError, Form};
@@ -54,7 +54,7 @@ impl OAuthClient {
         let basic = |pair: String| Some(Secret(format!("Basic {}", STANDARD.encode(pair))));
         let authorization = match (&self.secret, self.method) {
             (Some(secret), SecretMethod::Basic) => {
-                basic(format!("{}:{}", encoded(&self.id), encoded(&secret.0)))
+                basic(format!("{}:{}", percent_encoded(&self.id), percent_encoded(&secret.0)))
             }
             (Some(secret), SecretMethod::UnencodedBasic) => basic(format!("{}:{}", self.id, secret.0)),
             (secret, _) => {
@@ -117,16 +117,11 @@ pub fn time_left(token: &str) -> Option<Duration> {
     Some(expires.saturating_sub(std::time::UNIX_EPOCH.elapsed().ok()?))
 }
 
-fn encoded(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            write!(encoded, "%{byte:02X}").expect("writing to a string cannot fail");
-        }
-    }
-    encoded
+/// A client's id or secret as HTTP Basic authentication at a token endpoint needs it.
+#[must_use]
+pub fn percent_encoded(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 #[cfg(test)]

@@ -79,21 +79,21 @@ const TABLE: &[Row] = &[
     },
     Row {
         package: "ottla-process",
-        imports: &["ottla-protocol", "ottla-cluster", "ottla-transport"],
+        imports: &["ottla-pattern", "ottla-protocol", "ottla-cluster", "ottla-transport"],
         never: &["openraft"],
         words: &[],
     },
     Row { package: "ottla-pattern", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
-    Row { package: "ottla-schema", imports: &[], never: &["tokio"], words: CLOCKS_AND_FILES },
+    Row { package: "ottla-schema", imports: &["ottla-pattern"], never: &["tokio"], words: CLOCKS_AND_FILES },
     Row { package: "ottla-registry", imports: &["ottla-schema"], never: &["tokio"], words: CLOCKS_AND_FILES },
     Row {
         package: "ottla-kerberos",
-        imports: &["ottla-protocol", "ottla-transport"],
+        imports: &["ottla-pattern", "ottla-protocol"],
         never: &[],
         words: CLOCKS_AND_FILES,
     },
     Row { package: "ottla-sys", imports: &[], never: &[], words: &[] },
-    Row { package: "ottla-transport", imports: &["ottla-protocol"], never: &[], words: &[] },
+    Row { package: "ottla-transport", imports: &["ottla-pattern", "ottla-protocol"], never: &[], words: &[] },
     Row {
         package: "ottla-coordinator",
         imports: &[
@@ -174,6 +174,7 @@ const TABLE: &[Row] = &[
             "ottla-protocol",
             "ottla-sys",
             "ottla-table",
+            "ottla-transport",
         ],
         never: &[],
         words: &[],

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::LocalBoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ottla_client_sdk::{Admin, ConfigEntry, ConfigSynonym, Error, ErrorCode, Operation, Resource};
+use ottla_protocol::text::counted;
 
 use super::execute::new_topic;
 use super::plan::{EMPTY_TOPIC, Plan, PlannedStep, Step};
@@ -169,11 +170,7 @@ impl Reviewer<'_> {
             Step::DeleteTopic(name) => {
                 planned.warnings.push(match losses::records_in(self.admin, name).await {
                     Some(0) => EMPTY_TOPIC.to_owned(),
-                    Some(count) => format!(
-                        "This deletes up to {} record{}.",
-                        count_text(count),
-                        if count == 1 { "" } else { "s" }
-                    ),
+                    Some(count) => format!("This deletes up to {}.", counted(count_text(count), "record")),
                     None => "This deletes all of its records, which could not be counted.".to_owned(),
                 })
             }

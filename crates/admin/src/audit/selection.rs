@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_protocol::text::counted;
+
 use super::event::name_of_type;
 use super::{Event, Trail, gap};
 use crate::omissions::Omission;
@@ -184,11 +186,7 @@ impl Missing {
             (first, last) => format!("between {} and {}", time(first), time(last)),
         };
         let bound = if self.is_lower_bound { "at least " } else { "" };
-        Some(format!(
-            "{bound}{} {noun}{} {period} {fate}",
-            self.count,
-            if self.count == 1 { "" } else { "s" }
-        ))
+        Some(format!("{bound}{} {period} {fate}", counted(self.count, noun)))
     }
 }
 

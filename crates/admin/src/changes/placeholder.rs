@@ -55,7 +55,7 @@ mod tests {
         let is_found = |text: &str| {
             may_have_placeholder(text) && is_placeholder(&Value::parse_json(text.as_bytes()).unwrap())
         };
-        let hex: String = TEXT.bytes().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(TEXT);
         for value in [
             format!("{TEXT:?}"),
             format!("{hex:?}"),

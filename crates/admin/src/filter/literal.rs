@@ -157,11 +157,7 @@ fn normalized(text: &str) -> (i8, (i128, String)) {
 
 fn binary(text: &str) -> Option<Vec<u8>> {
     if text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
-        return from_hex(&text.replace('-', ""));
+        return hex::decode(text.replace('-', "")).ok();
     }
-    text.strip_prefix("0x").and_then(from_hex).or_else(|| STANDARD.decode(text).ok())
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
+    text.strip_prefix("0x").and_then(|digits| hex::decode(digits).ok()).or_else(|| STANDARD.decode(text).ok())
 }

@@ -1,14 +1,12 @@
 //! Broken links and blocked writes, as brokers report them, and their descriptions.
 
 use std::fmt;
-use std::time::Duration;
 
 use ottla_client_sdk::UnreachableNode;
 use ottla_client_sdk::internals::counted;
 use ottla_protocol::generated::explain_broker::{ExplainedBlockedWrites, ExplainedLink};
+use ottla_protocol::text::span;
 use serde::Serialize;
-
-use crate::units::duration_in_sentence;
 
 /// Maximum number of partitions named in a description.
 const NAMED_PARTITIONS_MAX: usize = 3;
@@ -60,7 +58,7 @@ impl BrokenLink {
         let Self { node, role, peer, address, fault, duration_ms, .. } = self;
         format!(
             "broker {peer} is down or cut off: it responds neither to this client nor to {role} {node} ({address}: {fault} for {})",
-            duration(*duration_ms)
+            span(*duration_ms)
         )
     }
 }
@@ -69,7 +67,7 @@ impl fmt::Display for BrokenLink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, role, peer, peer_role, address, fault, duration_ms } = self;
         let peer = if *peer < 0 { format!("the {peer_role}") } else { format!("{peer_role} {peer}") };
-        write!(f, "{role} {node} cannot reach {peer} at {address} ({fault} for {})", duration(*duration_ms))
+        write!(f, "{role} {node} cannot reach {peer} at {address} ({fault} for {})", span(*duration_ms))
     }
 }
 
@@ -132,7 +130,7 @@ impl fmt::Display for BlockedWrites {
         if self.is_refused {
             write!(f, "broker {leader} refuses writes with acks=all to {partitions}")?;
         } else {
-            let waited = duration(self.duration_ms.unwrap_or(0));
+            let waited = span(self.duration_ms.unwrap_or(0));
             write!(f, "writes to {partitions} on broker {leader} have been waiting {waited}")?;
         }
         for (index, id) in self.waiting_for.iter().enumerate() {
@@ -142,8 +140,4 @@ impl fmt::Display for BlockedWrites {
         }
         self.reason.iter().try_for_each(|reason| write!(f, ": {reason}"))
     }
-}
-
-fn duration(ms: i64) -> String {
-    duration_in_sentence(Duration::from_millis(ms.try_into().unwrap_or(0)))
 }

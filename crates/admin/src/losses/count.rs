@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_client_sdk::{Admin, Error, Isolation, Position, Resource, TopicPartition};
+use ottla_protocol::text::counted;
 
 use super::Extent;
 use crate::lookups::{Leaders, Lookups, PATIENCE, briefly};
@@ -29,11 +30,8 @@ pub(super) async fn sentence(admin: &Admin, resource: &Resource, extent: Extent)
         Resource::Topic(_) => "",
         _ => " in the topics that you can describe. Topics that override the setting are not affected",
     };
-    let sentence = format!(
-        "This currently affects {amount} of {} record{}{scope}.",
-        count_text(total),
-        if total == 1 { "" } else { "s" }
-    );
+    let sentence =
+        format!("This currently affects {amount} of {}{scope}.", counted(count_text(total), "record"));
     (sentence, Some(affected))
 }
 

@@ -21,7 +21,6 @@ use crate::lag::{self, ConsumedPartition};
 use crate::lookups::{Lookups, PATIENCE};
 use crate::omissions;
 use crate::times::now_ms;
-use crate::units::duration_in_sentence;
 
 /// Clients commit every 5 seconds by default. Where no history tells, partitions are watched for this long.
 pub const COMMITS_APART_MAX: Duration = Duration::from_secs(6);
@@ -506,8 +505,9 @@ fn judge(group_type: GroupType, state: &str, partition: &WatchedPartition) -> (P
     if partition.moves() && is_shared {
         return (Progress::Moving, "its records are being acknowledged".to_owned());
     }
-    let ago =
-        partition.committed_ago.map_or(String::new(), |ago| format!(", {} ago", duration_in_sentence(ago)));
+    let ago = partition
+        .committed_ago
+        .map_or(String::new(), |ago| format!(", {} ago", super::span(ago.as_millis() as i64)));
     if partition.moves() {
         let why = match &consumed.member {
             None if !partition.has_moved => format!(

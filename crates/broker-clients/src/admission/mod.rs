@@ -16,5 +16,4 @@ pub mod quota_buckets;
 mod quota_line;
 pub mod quotas;
 pub mod response_budget;
-pub mod token_bucket;
 pub mod work_queues;

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use ottla_cluster::quotas::QuotaKind;
 use ottla_protocol::wire::Str;
 use ottla_transport::server::ClientKey;
+use ottla_transport::token_bucket::{Rate, TokenBucket};
 
 use super::budget::{Budget, Reservation};
 use super::quota_line::QuotaLine;
-use super::token_bucket::{Rate, TokenBucket};
 use crate::limits::FETCH_QUOTA_TURN;
 use crate::metrics::Metrics;
 use crate::metrics::budgets::Limit;

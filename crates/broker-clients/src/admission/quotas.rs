@@ -10,9 +10,9 @@ use ottla_broker_node::config::quotas::QuotasConfig;
 use ottla_cluster::quotas::{ClientQuotas, QuotaKind};
 use ottla_protocol::wire::Str;
 use ottla_transport::server::ConnectionInfo;
+use ottla_transport::token_bucket::Rate;
 
 use super::quota_buckets::{BucketKey, QuotaBuckets, Terms};
-use super::token_bucket::Rate;
 use crate::limits::{FETCH_QUOTA_PAUSE_MAX, QUOTA_BUCKETS_BYTES_MAX};
 use crate::metrics::Metrics;
 use crate::metrics::refusals::BudgetKind;

@@ -19,6 +19,7 @@ use ottla_cluster::clock_guard::GuardedTime;
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::{Partition, PartitionKey};
 use ottla_storage::compaction::{CleaningError, CleaningOptions, KeyHash};
+use ottla_transport::token_bucket::{Rate, TokenBucket};
 use tokio_util::sync::CancellationToken;
 
 use crate::disks::logs::Logs;
@@ -27,6 +28,8 @@ use crate::partitions::Partitions;
 
 /// Minimum time between two searches for a dirty log.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
+/// For how long a cleaning saves up the rate that it does not use.
+const THROTTLE_BURST: Duration = Duration::from_millis(100);
 /// A throttled cleaning notices within this time that the broker stops.
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
@@ -132,7 +135,7 @@ impl Cleaner {
             now_ms: time.now_ms,
         };
         let started = Instant::now();
-        let mut throttle = Throttle { bytes_per_second: config.bytes_per_second, started, bytes: 0 };
+        let mut throttle = Throttle::new(config.bytes_per_second);
         let mut pace = |bytes| throttle.spend(bytes, &partition, partitions, stop);
         // Records that cause a panic are on all replicas, so that it would otherwise end compaction on all of their brokers.
         let clean = AssertUnwindSafe(|| partition.cleaner().clean_guarded(&options, may_expire, &mut pace));
@@ -311,12 +314,16 @@ fn set_aside(partition: &Partition, error: &dyn std::fmt::Display) -> Option<(Pa
 
 /// `log.cleaner.io.max.bytes.per.second`, over one cleaning.
 struct Throttle {
-    bytes_per_second: f64,
-    started: Instant,
-    bytes: u64,
+    rate: Rate,
+    bucket: TokenBucket,
 }
 
 impl Throttle {
+    fn new(bytes_per_second: f64) -> Self {
+        let rate = Rate { per_second: bytes_per_second.max(1.0), burst: THROTTLE_BURST };
+        Self { rate, bucket: TokenBucket::new(Instant::now()) }
+    }
+
     /// Waits until this many more bytes are allowed. Returns false when the cleaning has to stop.
     fn spend(
         &mut self,
@@ -325,12 +332,12 @@ impl Throttle {
         partitions: &Partitions,
         stop: &CancellationToken,
     ) -> bool {
-        self.bytes += bytes;
+        self.bucket.take(bytes as f64, self.rate, Instant::now());
         loop {
             if stop.is_cancelled() {
                 return false;
             }
-            let pause = self.due().saturating_sub(self.started.elapsed());
+            let pause = self.bucket.take(0.0, self.rate, Instant::now());
             if pause.is_zero() {
                 return true;
             }
@@ -339,14 +346,11 @@ impl Throttle {
             }
             // The limit may have been raised meanwhile.
             let config = DynamicConfig::resolve(&partitions.config, &partitions.image()).cleaner;
-            self.bytes_per_second = config.bytes_per_second;
+            let current = Self::new(config.bytes_per_second);
+            if current.rate != self.rate {
+                *self = current;
+            }
         }
-    }
-
-    /// When the bytes so far are allowed, relative to the start.
-    fn due(&self) -> Duration {
-        let seconds = self.bytes as f64 / self.bytes_per_second.max(1.0);
-        Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
     }
 }
 

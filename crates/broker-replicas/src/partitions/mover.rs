@@ -16,12 +16,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_broker_clients::admission::token_bucket::{Rate, TokenBucket};
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_node::config::effective;
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::log::{LogCopy, MoveError};
+use ottla_transport::token_bucket::{Rate, TokenBucket};
 use tokio_util::sync::CancellationToken;
 
 use crate::disks::logs::Move;

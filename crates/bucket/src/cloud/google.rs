@@ -160,9 +160,9 @@ fn url_of_host(name: &str, host: &str) -> Result<String, String> {
 
 /// Without a byte order mark, and without blanks around it.
 pub(super) fn read_text(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)? as u64 > FILE_BYTES_MAX {
+    let mut bytes = Vec::new();
+    if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("it has more than {FILE_BYTES_MAX} bytes")));
     }
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    Ok(ottla_protocol::text::decode(&bytes).map_err(io::Error::other)?.trim().to_owned())
 }

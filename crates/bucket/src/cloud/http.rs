@@ -89,9 +89,9 @@ impl Connector {
         let text = match (&self.bundle, more) {
             (Some(path), None) => return Ok(Store::file(path)),
             (Some(path), Some(more)) => {
-                let text =
-                    std::fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?;
-                format!("{}\n{more}", text.trim_start_matches('\u{feff}'))
+                let text = std::fs::read(path)
+                    .and_then(|bytes| ottla_protocol::text::decode(&bytes).map_err(std::io::Error::other));
+                format!("{}\n{more}", text.map_err(|error| format!("cannot read {path}: {error}"))?)
             }
             (None, Some(more)) => more,
             (None, None) => {

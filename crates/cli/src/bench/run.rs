@@ -15,7 +15,6 @@ use super::payloads::Payloads;
 use super::report::Meter;
 use super::{ConsumeBench, ProduceBench};
 use crate::output::remark;
-use crate::produce::RateLimiter;
 use crate::session::{Session, stopped};
 
 const DURATION: Duration = Duration::from_secs(10);
@@ -90,11 +89,11 @@ async fn send(
 ) -> Result<()> {
     let payloads = Payloads::new(args.size);
     let limits = Limits::new(args.records, args.duration);
-    let mut limiter = args.rate.map(RateLimiter::new);
+    let mut schedule = args.rate.map(Schedule::new);
     for index in 0..limits.records {
-        let sent = match &mut limiter {
+        let sent = match &mut schedule {
             // Latency counts from the time at which the record was due, and so includes delays by the producer.
-            Some(limiter) => next_turn(limiter, pending, meter, args.size).await?,
+            Some(schedule) => next_turn(schedule, pending, meter, args.size).await?,
             None => Instant::now(),
         };
         if sent >= limits.until {
@@ -116,15 +115,39 @@ async fn send(
     Ok(())
 }
 
+/// When each record is due. Unlike a rate limit, it keeps these times after a delay, so that the delay counts as latency.
+struct Schedule {
+    began: Instant,
+    rate: u64,
+    count: u64,
+}
+
+impl Schedule {
+    fn new(rate: u64) -> Schedule {
+        Schedule { began: Instant::now(), rate, count: 0 }
+    }
+
+    /// Waits until the next record is due, and returns when that was.
+    async fn wait(&mut self) -> Instant {
+        let turn = self.began + Duration::from_secs_f64(self.count as f64 / self.rate as f64);
+        self.count += 1;
+        // Timers have a resolution of a millisecond.
+        if turn > Instant::now() + Duration::from_millis(1) {
+            tokio::time::sleep_until(turn).await;
+        }
+        turn
+    }
+}
+
 /// Waits until the next record is due. Acknowledgements are counted as they arrive, so that this wait does not add to
 /// their latency.
 async fn next_turn(
-    limiter: &mut RateLimiter,
+    schedule: &mut Schedule,
     pending: &mut PendingDeliveries,
     meter: &mut Meter,
     bytes: usize,
 ) -> Result<Instant> {
-    let mut turn = pin!(limiter.wait());
+    let mut turn = pin!(schedule.wait());
     loop {
         tokio::select! {
             biased;
@@ -213,11 +236,11 @@ async fn ends(topic: &str, session: &Session) -> Result<Vec<(TopicPartition, Pos
 async fn send_stamped(args: &ProduceBench, producer: &Producer, run: u64) -> Result<u64> {
     let payloads = Payloads::new(args.size - STAMP_BYTES);
     let limits = Limits::new(args.records, args.duration);
-    let mut limiter = RateLimiter::new(args.rate.unwrap_or(LATENCY_RATE));
+    let mut schedule = Schedule::new(args.rate.unwrap_or(LATENCY_RATE));
     let mut value = Vec::new();
     let mut stop = pin!(stopped());
     for index in 0..limits.records {
-        let turn = limiter.wait().await;
+        let turn = schedule.wait().await;
         if turn >= limits.until {
             return Ok(index);
         }

@@ -35,11 +35,12 @@ pub fn sign(credential: &AwsCredential, region: &str, now: Timestamp, agent: &st
 
     let mut sorted = parameters.clone();
     sorted.sort_unstable();
-    let request = format!("GET\n/\n{}\nhost:{host}\n\nhost\n{}", query(&sorted), hex(&Sha256::digest("")));
-    let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", hex(&Sha256::digest(request)));
+    let request =
+        format!("GET\n/\n{}\nhost:{host}\n\nhost\n{}", query(&sorted), hex::encode(Sha256::digest("")));
+    let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", hex::encode(Sha256::digest(request)));
     let secret = format!("AWS4{}", credential.secret_key).into_bytes();
     let key = scope_parts.into_iter().fold(secret, |key, part| mac(&key, part));
-    let signature = hex(&mac(&key, &text));
+    let signature = hex::encode(mac(&key, &text));
 
     parameters.extend([("X-Amz-Signature", signature.as_str()), ("User-Agent", agent)]);
     URL_SAFE_NO_PAD.encode(format!("https://{host}/?{}", query(&parameters)))
@@ -53,10 +54,6 @@ fn query(parameters: &[(&str, &str)]) -> String {
 fn mac(key: &[u8], text: &str) -> Vec<u8> {
     let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
     mac.chain_update(text).finalize().into_bytes().to_vec()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use anyhow::{Result, bail};
 use ottla_admin::record_json::ParsedRecord;
 
 use super::ProduceArgs;
-use super::lines::is_binary;
 
 /// As seconds, these timestamps are in the years 1973 to 2286. As milliseconds, they are all in early 1970.
 const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
@@ -34,6 +33,11 @@ pub fn check(args: &ProduceArgs, line: &[u8], record: &ParsedRecord) -> Result<(
         return Ok(());
     };
     bail!("{problem}; use --exact if the input is correct")
+}
+
+/// Control characters, except white space, escapes for colours, and separators of fields.
+pub(super) fn is_binary(byte: u8) -> bool {
+    matches!(byte, 0..=0x08 | 0x0e..=0x1a)
 }
 
 /// Binary data may contain the same three bytes by chance, but is not valid UTF-8.

@@ -1,7 +1,5 @@
 //! `produce --schema`: turns keys and values that are JSON into records of a schema.
 
-use std::borrow::Cow;
-
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, value_parser};
 use ottla_admin::names::nearest_subject;
@@ -104,18 +102,10 @@ impl Encoding {
             let Encoder { subject, version, .. } = encoder;
             let unfit = || format!("the {} does not match version {version} of {subject}", part.name());
             *bytes = encoder
-                .encode(&text(bytes).with_context(unfit)?)
+                .encode(&ottla_protocol::text::decode(bytes).with_context(unfit)?)
                 .map_err(|why| anyhow!(why))
                 .with_context(unfit)?;
         }
         Ok(())
     }
-}
-
-/// A whole file still has its byte order mark, and may be UTF-16.
-fn text(bytes: &[u8]) -> Result<Cow<'_, str>> {
-    Ok(match std::str::from_utf8(bytes) {
-        Ok(text) if !text.contains('\0') => text.trim_start_matches('\u{feff}').into(),
-        _ => ottla_protocol::text::decode(bytes)?.into(),
-    })
 }

@@ -1,12 +1,14 @@
-//! Splits the input of `produce` into lines as it arrives. Text gives the same lines however it was saved; binary lines stay as
-//! they are.
+//! Splits the input of `produce` into lines as it arrives. Input that begins with a byte order mark is text, and is converted to UTF-8. All
+//! other input is bytes, of which only line ends and blank last lines are dropped.
 
 use std::collections::VecDeque;
+use std::io::BufRead as _;
 
 use anyhow::{Context, Result, bail};
-use ottla_protocol::text::Encoding;
+use ottla_protocol::text::{Decoder, NotText, has_byte_order_mark};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
+use super::damage::is_binary;
 use super::input::RECORD_BYTES_MAX;
 use crate::failure::unreadable;
 
@@ -21,12 +23,10 @@ pub struct Lines {
     reader: BufReader<Box<dyn AsyncRead + Send + Unpin>>,
     /// Whether lines only lose their line feed.
     is_exact: bool,
-    /// `None` until the first line has shown it.
-    encoding: Option<Encoding>,
-    /// Whether a line of text has ended in CRLF.
-    has_crlf: bool,
+    /// Set once the first line has begun with a byte order mark.
+    text: Option<Text>,
     is_ended: bool,
-    /// The beginning of the next line, as it was read.
+    /// The beginning of the next line.
     raw: Vec<u8>,
     read_bytes: u64,
     /// Lines that are read but not returned. They wait while `held_bytes` is not 0: then all of them are blank.
@@ -36,14 +36,34 @@ pub struct Lines {
     number: u64,
 }
 
+/// The input behind a byte order mark.
+#[derive(Default)]
+struct Text {
+    decoder: Decoder,
+    /// In UTF-8, and not yet split into lines.
+    decoded: VecDeque<u8>,
+    /// Why the text ends behind `decoded`.
+    error: Option<NotText>,
+    is_ended: bool,
+}
+
+impl Text {
+    /// An empty piece is the end of the input.
+    fn push(&mut self, piece: &[u8]) {
+        let mut decoded = String::new();
+        self.is_ended = piece.is_empty();
+        self.error = self.decoder.decode(piece, self.is_ended, &mut decoded).err();
+        self.decoded.extend(decoded.as_bytes());
+    }
+}
+
 impl Lines {
     pub fn new(name: String, reader: Box<dyn AsyncRead + Send + Unpin>, is_exact: bool) -> Lines {
         Lines {
             name,
             reader: BufReader::with_capacity(BUFFER_BYTES, reader),
             is_exact,
-            encoding: is_exact.then_some(Encoding::Bytes),
-            has_crlf: false,
+            text: None,
             is_ended: false,
             raw: Vec::new(),
             read_bytes: 0,
@@ -77,25 +97,21 @@ impl Lines {
     /// Reads the next line; false at the end. Cancel-safe: a line that has been read in part is kept.
     ///
     /// # Errors
-    /// The source cannot be read, the line is too long, or UTF-16 is broken.
+    /// The source cannot be read, the line is too long, or what follows a byte order mark is not text.
     pub async fn advance(&mut self) -> Result<bool> {
         while self.queue.is_empty() || self.held_bytes > 0 {
-            self.read_raw().await.with_context(|| unreadable(&self.name))?;
+            let number = self.number + self.queue.len() as u64 + 1;
+            if self.text.is_none() {
+                self.read_raw().await?;
+                if number == 1 && !self.is_exact && has_byte_order_mark(&self.raw) {
+                    self.text.insert(Text::default()).push(&std::mem::take(&mut self.raw));
+                }
+            }
+            self.read_text().await?;
             if self.raw.is_empty() {
                 return Ok(false);
             }
-            let number = self.number + self.queue.len() as u64 + 1;
-            let has_end = self.raw.contains(&b'\n') || self.raw.contains(&b'\r');
             let line = self.take_line().with_context(|| format!("{}, line {number}", self.name))?;
-            let is_all = number == 1 && self.is_ended;
-            if is_all && !self.is_exact && line.contains(&b'\r') && is_text(&line, false) {
-                self.split_at_carriage_returns(line);
-                continue;
-            }
-            if line.is_empty() && !has_end {
-                // Nothing but a byte order mark.
-                return Ok(false);
-            }
             // The first line always counts: `echo | ottla produce --key KEY --tombstones` deletes a key.
             let is_blank = line.iter().all(|byte| matches!(byte, b' ' | b'\t'));
             let is_held = is_blank && !self.is_exact && number > 1 && self.held_bytes < HELD_BYTES_MAX;
@@ -109,109 +125,63 @@ impl Lines {
         Ok(true)
     }
 
-    /// Begins again with a text that has no line feed: there CR ends lines, as in Excel's "CSV (Macintosh)".
-    fn split_at_carriage_returns(&mut self, mut text: Vec<u8>) {
-        text.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
-        let again = Lines::new(std::mem::take(&mut self.name), Box::new(std::io::Cursor::new(text)), false);
-        *self = Lines { encoding: Some(Encoding::Bytes), ..again };
+    /// Reads until `raw` is a whole line or too long, or the source ends.
+    async fn read_raw(&mut self) -> Result<()> {
+        if !self.is_ended {
+            let left = (RECORD_BYTES_MAX + 1).saturating_sub(self.raw.len() as u64);
+            let mut reader = (&mut self.reader).take(left);
+            reader.read_until(b'\n', &mut self.raw).await.with_context(|| unreadable(&self.name))?;
+            self.is_ended = !self.raw.ends_with(b"\n");
+            self.read_bytes += self.raw.len() as u64;
+        }
+        Ok(())
     }
 
-    /// Reads until `raw` is a whole line or too long, or the source ends.
-    async fn read_raw(&mut self) -> std::io::Result<()> {
+    /// The same behind a byte order mark. Does nothing for other input.
+    async fn read_text(&mut self) -> Result<()> {
+        let Some(text) = &mut self.text else { return Ok(()) };
         loop {
-            if self.encoding.is_none() && (self.is_ended || self.raw.ends_with(b"\n")) {
-                self.encoding = Some(self.find_encoding().await?);
-            }
-            let is_even = self.raw.len().is_multiple_of(2);
-            let is_whole = match self.encoding {
-                None | Some(Encoding::Bytes) => self.raw.ends_with(b"\n"),
-                Some(Encoding::Utf16Le) => is_even && self.raw.ends_with(b"\n\0"),
-                Some(Encoding::Utf16Be) => is_even && self.raw.ends_with(b"\0\n"),
-            };
-            if is_whole || self.is_ended {
+            text.decoded.read_until(b'\n', &mut self.raw)?;
+            if self.raw.ends_with(b"\n") || self.raw.len() as u64 > RECORD_BYTES_MAX {
                 return Ok(());
             }
-            // After half a line feed, only its other half.
-            let is_half = !is_even && self.raw.ends_with(b"\n");
-            let left = if is_half { 1 } else { (RECORD_BYTES_MAX + 1).saturating_sub(self.raw.len() as u64) };
-            self.is_ended = (&mut self.reader).take(left).read_until(b'\n', &mut self.raw).await? == 0;
+            if let Some(error) = text.error {
+                bail!("{}: {error}, or use --exact for binary data", self.name);
+            }
+            if text.is_ended {
+                return Ok(());
+            }
+            let piece = match self.is_ended {
+                true => &[],
+                false => self.reader.fill_buf().await.with_context(|| unreadable(&self.name))?,
+            };
+            text.push(piece);
+            let length = piece.len();
+            self.reader.consume(length);
+            self.read_bytes += length as u64;
         }
-    }
-
-    /// Judges by the first line. Waits for more only if that lacks nothing but the second byte of its line feed.
-    async fn find_encoding(&mut self) -> std::io::Result<Encoding> {
-        let is_half =
-            self.raw.ends_with(b"\n") && encoding_of(&[&self.raw[..], &[0]].concat()) == Encoding::Utf16Le;
-        let behind = if is_half { self.reader.fill_buf().await? } else { self.reader.buffer() };
-        Ok(encoding_of(&[&self.raw, behind].concat()))
     }
 
     /// Makes a line of `raw`.
     fn take_line(&mut self) -> Result<Vec<u8>> {
         let mut line = std::mem::take(&mut self.raw);
-        self.read_bytes += line.len() as u64;
         if line.len() as u64 > RECORD_BYTES_MAX {
             bail!("the line is too long for a record: check that the input is a text file");
         }
-        let wide = self.encoding.filter(|encoding| *encoding != Encoding::Bytes);
-        if let Some(encoding) = wide {
-            let text = characters(&line, encoding).collect::<Option<String>>();
-            let advice =
-                "the input begins as UTF-16 but contains invalid UTF-16: save it as UTF-8, or use --exact";
-            line = text.context(advice)?.into_bytes();
-        }
         line.pop_if(|last| *last == b'\n');
-        let is_dressed = !self.is_exact && (line.ends_with(b"\r") || line.starts_with(MARK));
-        if is_dressed && (wide.is_some() || is_text(&line, self.has_crlf)) {
-            self.has_crlf |= line.pop_if(|last| *last == b'\r').is_some();
-            // Files that were joined with `cat` have a mark at the start of each part.
-            if line.starts_with(MARK) {
-                line.drain(..MARK.len());
-            }
+        // In binary data, CR is not part of a line end.
+        if !self.is_exact
+            && line.ends_with(b"\r")
+            && (self.text.is_some() || !line.iter().copied().any(is_binary))
+        {
+            line.pop();
+        }
+        // Files that were joined with `cat` have a mark at the start of each part.
+        if self.text.is_some() && line.starts_with(MARK) {
+            line.drain(..MARK.len());
         }
         Ok(line)
     }
-}
-
-/// UTF-16 if the first line is text in it: any text behind a byte order mark, and Latin letters without one. Binary data may begin
-/// like a mark.
-fn encoding_of(start: &[u8]) -> Encoding {
-    let (encoding, has_mark) = match (Encoding::of_mark(start), start) {
-        (Some((Encoding::Bytes, _)), _) => return Encoding::Bytes,
-        (Some((encoding, _)), _) => (encoding, true),
-        (None, [_, 0, _, 0, ..]) => (Encoding::Utf16Le, false),
-        (None, [0, _, 0, _, ..]) => (Encoding::Utf16Be, false),
-        (None, _) => return Encoding::Bytes,
-    };
-    let is_letter = |sign: char| u8::try_from(sign).map_or(has_mark, |byte| !is_binary(byte));
-    let is_text = match characters(start, encoding)
-        .find(|sign| !sign.is_some_and(|sign| !matches!(sign, '\n' | '\r') && is_letter(sign)))
-    {
-        Some(other) => matches!(other, Some('\n' | '\r')),
-        None => !start.ends_with(b"\n"),
-    };
-    if is_text { encoding } else { Encoding::Bytes }
-}
-
-/// The characters of UTF-16; `None` for half of one.
-fn characters(bytes: &[u8], encoding: Encoding) -> impl Iterator<Item = Option<char>> {
-    let unit = if encoding == Encoding::Utf16Be { u16::from_be_bytes } else { u16::from_le_bytes };
-    let (pairs, odd) = bytes.as_chunks();
-    char::decode_utf16(pairs.iter().map(move |pair| unit(*pair)))
-        .map(Result::ok)
-        .chain(odd.iter().map(|_| None))
-}
-
-/// Whether a line is text: UTF-8, or a code page of Windows, which shows by ASCII or by the lines before it.
-fn is_text(line: &[u8], follows_crlf: bool) -> bool {
-    let is_mostly_ascii = || 2 * line.iter().filter(|byte| byte.is_ascii()).count() > line.len() + 1;
-    !line.iter().copied().any(is_binary)
-        && (follows_crlf || std::str::from_utf8(line).is_ok() || is_mostly_ascii())
-}
-
-/// Control characters, except white space, escapes for colours, and separators of fields.
-pub fn is_binary(byte: u8) -> bool {
-    matches!(byte, 0..=0x08 | 0x0e..=0x1a)
 }
 
 #[cfg(test)]
@@ -239,59 +209,48 @@ mod tests {
     #[test]
     fn text_gives_the_same_lines_however_it_is_saved() {
         // 上 and ਅ have the byte of a line feed.
-        for (mark, first) in [("", "grün"), ("\u{feff}", "grün"), ("\u{feff}", "上ਅĀ😀")] {
+        for first in ["grün", "上ਅĀ😀"] {
             for expected in [&[first, "", " ", "Āਅ上 "][..], &[first]] {
-                for (end, last) in [
-                    ("\n", ""),
-                    ("\n", "\n"),
-                    ("\r", "\r"),
-                    ("\r", "\r\r \r"),
-                    ("\r\n", "\r\n"),
-                    ("\r\n", "\r\n\r\n \t\r\n "),
-                ] {
-                    for saved in encodings(&format!("{mark}{}{last}", expected.join(end))) {
+                for (end, last) in [("\n", ""), ("\n", "\n"), ("\r\n", "\r\n"), ("\r\n", "\r\n\r\n \t\r\n ")]
+                {
+                    let text = expected.join(end) + last;
+                    for saved in encodings(&format!("\u{feff}{text}")).into_iter().chain([text.into()]) {
                         let expected: Vec<_> = expected.iter().map(|line| line.as_bytes()).collect();
                         assert_eq!(read(&saved, false).unwrap(), expected, "{saved:x?}");
                     }
                 }
             }
         }
-        assert_eq!(read(b"gr\xfcn\r\n\xe4\xe0\r\n", false).unwrap(), [&b"gr\xfcn"[..], b"\xe4\xe0"]);
+        assert_eq!(read("\u{feff}a\n\u{feff}b\n".as_bytes(), false).unwrap(), [b"a", b"b"]);
         assert_eq!(read(b"\r\n\r\n", false).unwrap(), [b""]);
     }
 
     #[test]
-    fn carriage_returns_end_lines_only_in_text_without_line_feeds() {
-        assert_eq!(read(b"a\rb", false).unwrap(), [b"a", b"b"]);
-        assert_eq!(read(b"a\rb\n", false).unwrap(), [b"a\rb"]);
-        assert_eq!(read(b"a\rb\nc\rd", false).unwrap(), [b"a\rb", b"c\rd"]);
-        assert_eq!(read(b"a\rb", true).unwrap(), [b"a\rb"]);
-        assert_eq!(read(b"\x01\rb", false).unwrap(), [b"\x01\rb"]);
-    }
-
-    #[test]
-    fn binary_lines_and_exact_ones_stay_as_they_are() {
-        let binary = [
-            &b"\x08\r"[..],
-            b"\xff\xfe",
-            b"\xff\xfe\0\x01",
-            b"\xfe\xff\x80",
-            b"a\0b\0",
-            b"\x80\x81\r",
-            b"\xef\xbb\xbf\0",
-        ];
-        for line in binary {
+    fn input_without_a_byte_order_mark_is_not_decoded() {
+        for line in [&b"gr\xfcn"[..], b"\x08\r", b"a\0b\0", b"\0a\0b", b"\x80\x81", b"a\rb"] {
             assert_eq!(read(&[line, b"\n"].concat(), false).unwrap(), [line]);
             assert_eq!(read(&[line, b"\n", line].concat(), false).unwrap(), [line, line]);
         }
+        assert_eq!(read(b"gr\xfcn\r\n\xff\xfea\n", false).unwrap(), [&b"gr\xfcn"[..], b"\xff\xfea"]);
+    }
+
+    #[test]
+    fn exact_lines_keep_their_byte_order_mark_and_carriage_returns() {
         assert_eq!(read(b"\xef\xbb\xbfa\r\n\n", true).unwrap(), [&b"\xef\xbb\xbfa\r"[..], b""]);
         assert_eq!(read(b"\xff\xfea\0\n\0", true).unwrap(), [&b"\xff\xfea\0"[..], b"\0"]);
     }
 
     #[test]
-    fn broken_utf16_is_named_with_its_line() {
-        let error = format!("{:#}", read(b"\xff\xfea\0\n\0\n\0bc\n", false).unwrap_err());
-        assert!(error.starts_with("in, line 3: the input begins as UTF-16"), "{error}");
+    fn bytes_behind_a_byte_order_mark_that_are_not_text_are_named_with_their_line() {
+        for (input, start) in [
+            (&b"\xff\xfea\0\n\0\n\0bc\n"[..], "in: line 3 is not valid UTF-16LE"),
+            (b"\xff\xfea", "in: line 1 is not valid UTF-16LE"),
+            (b"\xef\xbb\xbfa\ngr\xfcn\n", "in: line 2 is not valid UTF-8"),
+            (b"\xef\xbb\xbf\0\n", "in: line 1 has zero bytes"),
+        ] {
+            let error = read(input, false).unwrap_err().to_string();
+            assert!(error.starts_with(start) && error.contains("--exact"), "{error}");
+        }
     }
 
     #[test]

@@ -76,7 +76,7 @@ pub async fn run(
         .compression(args.compression.into())
         .partitioner(router.partitioner);
     let producer = options.transactional(&plan.group).start().await?;
-    let (limiter, bar) = (args.rate.map(RateLimiter::at_most), Progress::of_offsets(plan.records()));
+    let (limiter, bar) = (args.rate.map(RateLimiter::new), Progress::of_offsets(plan.records()));
     let mut sender =
         Sender { args, plan, router, totals, producer, limiter, bar, pending: Pending::default() };
     let sent = sender.send_all(session).await;

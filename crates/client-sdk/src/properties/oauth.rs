@@ -1,10 +1,10 @@
 //! The properties of OAUTHBEARER, by the names of Java's client and of librdkafka.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use ottla_protocol::settings::jaas;
 use ottla_transport::http::Endpoint;
+use ottla_transport::oauth::percent_encoded;
 use ottla_transport::tls::TlsOptions;
 
 use super::tls::{authorities, only_one};
@@ -47,7 +47,7 @@ pub(super) fn login(settings: &BTreeMap<String, String>, jaas: Option<&str>) -> 
             .get("sasl.oauthbearer.header.urlencode")
             .is_some_and(|it| it.eq_ignore_ascii_case("true"))
         {
-            true => OAuthLogin::client_credentials(url, form_encoded(id), form_encoded(secret)),
+            true => OAuthLogin::client_credentials(url, percent_encoded(id), percent_encoded(secret)),
             false => OAuthLogin::client_credentials(url, id, secret),
         }
     };
@@ -76,14 +76,4 @@ pub(super) fn login(settings: &BTreeMap<String, String>, jaas: Option<&str>) -> 
     let [file, text] = authorities(settings, "https.ca.location", "https.ca.pem");
     login.trust = only_one([("ssl.truststore.* in sasl.jaas.config", tls.trust), file, text])?;
     Ok(Found::Login(Box::new(login)))
-}
-
-fn form_encoded(text: &str) -> String {
-    text.bytes().fold(String::new(), |mut encoded, byte| {
-        match byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
-            true => encoded.push(byte.into()),
-            false => write!(encoded, "%{byte:02X}").expect("a string takes any text"),
-        }
-        encoded
-    })
 }

@@ -78,15 +78,13 @@ impl Views {
 
 /// `ca fe 00`
 pub(super) fn hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
-    bytes.iter().flat_map(|byte| [' ', digit(byte >> 4), digit(byte & 15)]).skip(1).collect()
+    bytes.chunks(1).map(hex::encode).collect::<Vec<_>>().join(" ")
 }
 
 /// Reads pairs of digits, with or without white space between them.
 pub(super) fn parse_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let pairs = text.split_whitespace().flat_map(|word| word.as_bytes().chunks(2));
-    pairs.map(|pair| Some((digit(&pair[0])? * 16 + digit(pair.get(1)?)?) as u8)).collect()
+    let words: Option<Vec<_>> = text.split_whitespace().map(|word| hex::decode(word).ok()).collect();
+    Some(words?.concat())
 }
 
 /// Binary numbers are often valid UTF-8, so that the share of control characters counts, too.

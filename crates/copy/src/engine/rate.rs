@@ -8,6 +8,7 @@ use std::num::NonZeroU64;
 use std::pin::pin;
 use std::time::Duration;
 
+use ottla_transport::token_bucket::{self, TokenBucket};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -23,6 +24,8 @@ const UNUSED_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct Rate {
     bytes_per_second: Option<NonZeroU64>,
+    /// `None` until the first payment.
+    bucket: Cell<Option<TokenBucket>>,
     paid_until: Cell<Instant>,
     turns: Semaphore,
 }
@@ -32,7 +35,7 @@ impl Rate {
         let turns = bytes_per_second
             .map(|rate| (rate.get() / BYTES_PER_SECOND_EACH).clamp(1, PARTITIONS_AT_ONCE as u64));
         let turns = Semaphore::new(turns.map_or(Semaphore::MAX_PERMITS, |count| count as usize));
-        Self { bytes_per_second, paid_until: Cell::new(Instant::now()), turns }
+        Self { bytes_per_second, bucket: Cell::new(None), paid_until: Cell::new(Instant::now()), turns }
     }
 
     /// To be held from before a read until it is paid. Reads that hang pay nothing, and the others then go ahead without a turn.
@@ -55,8 +58,10 @@ impl Rate {
     pub(super) async fn pay(&self, bytes: usize) {
         let Some(rate) = self.bytes_per_second else { return };
         let now = Instant::now();
-        let from = self.paid_until.get().max(now.checked_sub(CREDIT_MAX).unwrap_or(now));
-        let until = from + Duration::from_secs_f64(bytes as f64 / rate.get() as f64);
+        let rate = token_bucket::Rate { per_second: rate.get() as f64, burst: CREDIT_MAX };
+        let mut bucket = self.bucket.get().unwrap_or_else(|| TokenBucket::empty(rate, now.into_std()));
+        let until = now + bucket.take(bytes as f64, rate, now.into_std());
+        self.bucket.set(Some(bucket));
         self.paid_until.set(until);
         if until > now {
             sleep_until(until).await;

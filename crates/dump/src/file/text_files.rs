@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ottla_protocol::settings::properties::{Entry, parse};
-use ottla_protocol::text::{Encoding, decode};
+use ottla_protocol::text::decode;
 
 use super::read_small;
 use crate::mask::{is_secret_setting, is_secret_text};
@@ -18,8 +18,7 @@ use crate::tree::{Label, Node, TypeName, Value};
 /// Damage is left as it is, to be shown.
 fn read_text(path: &Path, printer: &mut Printer) -> io::Result<Bytes> {
     let bytes = read_small(path, printer)?;
-    let is_recoded = Encoding::of_mark(&bytes).is_some() || bytes.contains(&0);
-    Ok(decode(&bytes).ok().filter(|_| is_recoded).map_or(bytes, Bytes::from))
+    Ok(decode(&bytes).map_or(bytes, Bytes::from))
 }
 
 /// The positions of a file's lines, without line ends.
@@ -112,6 +111,8 @@ pub(super) fn properties(path: &Path, show_secrets: bool, printer: &mut Printer)
     };
     let bytes = read_small(path, printer)?;
     let text = match decode(&bytes) {
+        // In properties, a lone CR ends a line, too.
+        Ok(text) if !text.contains('\n') => text.replace('\r', "\n"),
         Ok(text) => text,
         Err(error) => return failure(0, &error.to_string(), &bytes, printer),
     };

@@ -168,7 +168,8 @@ fn passwords_in_the_settings_of_a_node() {
     ] {
         check_settings(line.replace('*', SECRET), true);
         let alice_last = format!("{}\nsuper.users=User:alice", line.replace('*', SECRET));
-        let wide: Vec<u8> = alice_last.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let wide: Vec<u8> =
+            format!("\u{feff}{alice_last}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         check_file("server.properties", &wide, true, true);
     }
     // The error may be in the password itself.

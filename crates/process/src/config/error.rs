@@ -49,6 +49,14 @@ pub enum ConfigError {
         /// The system's error.
         error: std::io::Error,
     },
+    /// The file is not in an encoding that is supported.
+    #[error("cannot read the configuration file {}: {error}", path.display())]
+    NotText {
+        /// The file.
+        path: PathBuf,
+        /// The line, and what to do.
+        error: ottla_protocol::text::NotText,
+    },
     /// A variable or a mounted file of another Kafka image that cannot be followed.
     #[error("{name}: {reason}; {advice}")]
     Convention {

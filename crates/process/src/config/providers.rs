@@ -7,8 +7,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use ottla_cluster::config::keys::broker;
+use ottla_pattern::java;
 use ottla_protocol::settings::properties;
-use ottla_transport::tls::java_pattern_matches;
 
 use super::error::ConfigError;
 use super::reader::bad;
@@ -173,7 +173,7 @@ fn in_variable(
     }
     if let Some(pattern) = allowlist {
         let key = key(provider, ALLOWLIST);
-        let is_allowed = java_pattern_matches(pattern, name)
+        let is_allowed = java::matches(pattern, name)
             .map_err(|why| format!("{key} is not a regular expression that Ottla understands: {why}"))?;
         if !is_allowed {
             return Err(format!("{name} does not match {key}"));

@@ -157,8 +157,10 @@ impl StaticSettings {
     }
 
     fn add_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        let text =
-            read_text(path).map_err(|error| ConfigError::Unreadable { path: PathBuf::from(path), error })?;
+        let text = read_text(path).map_err(|error| match error.downcast() {
+            Ok(error) => ConfigError::NotText { path: PathBuf::from(path), error },
+            Err(error) => ConfigError::Unreadable { path: PathBuf::from(path), error },
+        })?;
         let shared: Arc<Path> = Arc::from(path);
         let entries = properties::parse(&text).map_err(|error| ConfigError::Syntax {
             path: PathBuf::from(path),
@@ -214,7 +216,7 @@ impl StaticSettings {
     }
 }
 
-/// Reads a text file in whatever encoding it was saved.
+/// Reads a text file, which may have a byte order mark.
 pub(super) fn read_text(path: &Path) -> std::io::Result<String> {
     ottla_protocol::text::decode(&std::fs::read(path)?).map_err(std::io::Error::other)
 }

@@ -139,6 +139,15 @@ fn a_placeholder_without_a_value_is_an_error_that_has_no_secret() {
 }
 
 #[test]
+fn a_file_in_latin_1_is_refused_with_its_line_and_the_remedy() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, b"node.id=1\nssl.key.password=gr\xfcn\n").unwrap();
+    let error = StaticSettings::gather(Some(file.path()), std::iter::empty(), &[]).err().unwrap().to_string();
+    let expected = format!("{}: line 2 is not valid UTF-8; save the file as UTF-8", file.path().display());
+    assert!(error.ends_with(&expected), "{error}");
+}
+
+#[test]
 fn an_error_shows_the_placeholder_instead_of_what_was_provided() {
     for (key, secret) in [("num.partitions", "hush"), ("max.connections.per.ip.overrides", "hush,a:1")] {
         let setting = format!("{key}=${{vars:WRONG}}");

@@ -57,7 +57,8 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut logical = Vec::new();
     let mut open: Option<(usize, String)> = None;
     for (index, natural) in text.split('\n').enumerate() {
-        let natural = natural.trim_start_matches(BLANK);
+        // Files that were joined with `cat` have a byte order mark at the start of each part.
+        let natural = natural.trim_start_matches('\u{feff}').trim_start_matches(BLANK);
         if open.is_none() && (natural.is_empty() || natural.starts_with(['#', '!'])) {
             continue;
         }

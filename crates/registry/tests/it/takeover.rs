@@ -198,7 +198,7 @@ fn a_survey_names_what_is_not_served_unless_it_was_deleted() {
 #[test]
 fn a_stored_pattern_that_cannot_be_evaluated_may_be_kept() {
     let body = |pattern, title| json!({"schemaType": "JSON", "schema": json!({"pattern": pattern, "title": title}).to_string()});
-    let (mut host, pattern) = (Host::default(), r"\p{javaLowerCase}");
+    let (mut host, pattern) = (Host::default(), r"\p{javaMirrored}");
     host.ask("PUT /mode/a", json!({"mode": "IMPORT"}));
     assert_eq!(host.register("a", crate::host::with(body(pattern, "old"), json!({"id": 1}))), 1);
     host.ask("PUT /mode/a", json!({"mode": "READWRITE"}));

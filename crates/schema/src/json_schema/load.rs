@@ -325,7 +325,7 @@ impl<'a> Loader<'a> {
                 Some(self.model.patterns.len() - 1)
             }
             Err(reason) => {
-                self.flaw(&format!("the pattern \"{}\" {reason}", excerpt(source)));
+                self.flaw(&format!("the pattern \"{}\" is invalid: {}", excerpt(source), excerpt(&reason)));
                 None
             }
         };

@@ -5,6 +5,7 @@
 use std::sync::OnceLock;
 
 use fancy_regex::{Expr, Regex, RegexBuilder};
+use ottla_pattern::java::{self, Kind, Repetition, Token};
 
 use super::excerpt;
 use crate::Error;
@@ -23,6 +24,10 @@ const COUNTED_SOURCE_BYTES_MAX: usize = 10_000;
 const BASE_SIZE: usize = 100;
 /// To ignore case in a class beyond ASCII, all its characters are visited.
 const FOLDING_SIZE: usize = 5000;
+/// What a range with characters of all lengths in UTF-8 adds to a class.
+const WIDE_RANGE_SIZE: usize = 7;
+/// What a Unicode property adds to a class.
+const PROPERTY_SIZE: usize = 499;
 const BYTES_PER_STATE_MAX: usize = 400;
 const CACHE_BYTES_MAX: usize = 2 << 20;
 /// A match does not tell how often it went back. So it is tried with each of these limits, and pays for what it may use.
@@ -40,8 +45,8 @@ pub(super) struct Pattern {
 }
 
 impl Pattern {
-    /// The error continues "the pattern ...".
-    pub(super) fn new(source: &str, size_left: &mut usize) -> Result<Self, &'static str> {
+    /// The error says why the pattern is malformed.
+    pub(super) fn new(source: &str, size_left: &mut usize) -> Result<Self, String> {
         let mut pattern = Self::translate(source, false)?;
         // Without an anchor, counting starts again at each character.
         if source.len() <= COUNTED_SOURCE_BYTES_MAX
@@ -55,13 +60,14 @@ impl Pattern {
         Ok(pattern)
     }
 
-    fn translate(source: &str, counts: bool) -> Result<Self, &'static str> {
-        let mut translator = Translator { rest: &unquote(source), counts, ..Translator::default() };
-        let mut cost = translator.pattern()?;
+    fn translate(source: &str, counts: bool) -> Result<Self, String> {
+        let mut estimator = Estimator { counts, ..Estimator::default() };
+        // JSON is Unicode, so `(?i)` applies to all letters. What is not supported shows when the pattern is compiled.
+        java::translate(&format!("(?u){source}"), |token| estimator.add(token))?;
+        let Estimator { out: translated, total: mut cost, backtracks, reach, groups, overhead, .. } =
+            estimator;
         // A search keeps the ends of each group for each state.
-        cost.size = (cost.size.saturating_mul(4 + translator.groups) / 4)
-            .saturating_add(translator.overhead + BASE_SIZE);
-        let Translator { out: translated, backtracks, reach, .. } = translator;
+        cost.size = (cost.size.saturating_mul(4 + groups) / 4).saturating_add(overhead + BASE_SIZE);
         Ok(Self {
             source: source.to_owned(),
             translated,
@@ -146,18 +152,21 @@ struct Reach {
     counted: usize,
 }
 
-struct Repetition {
-    min: usize,
-    max: Option<usize>,
-    is_possessive: bool,
+/// A character, class or group, which a repetition may follow.
+#[derive(Clone, Copy, Default)]
+struct Operand {
+    cost: Cost,
+    /// Where it begins in the translation; `None` once it is repeated.
+    start: Option<usize>,
+    is_group: bool,
+    /// The lookarounds and atomic groups before it.
+    atomics: usize,
 }
 
 /// A group that is not closed yet.
 struct Open {
+    group: Operand,
     before: Cost,
-    start: Option<usize>,
-    /// The lookarounds and atomic groups before it.
-    atomics: usize,
     was_atomic: bool,
 }
 
@@ -172,9 +181,6 @@ struct Cost {
 
 impl Cost {
     const ASCII: Self = Self::single(1);
-    /// A class with characters of all lengths in UTF-8.
-    const WIDE: Self = Self::single(8);
-    const UNICODE_PROPERTY: Self = Self::single(500);
 
     const fn single(size: usize) -> Self {
         Self { positions: 1, width: 1, size }
@@ -187,16 +193,14 @@ impl Cost {
     }
 }
 
-enum Escape {
-    Character(char),
-    /// It is written out already.
-    Other(Cost),
-}
-
+/// Joins the tokens of a pattern, and adds up their cost.
 #[derive(Default)]
-struct Translator<'a> {
-    rest: &'a str,
+struct Estimator {
     out: String,
+    /// Of the innermost open group so far, or of the pattern.
+    total: Cost,
+    outer: Vec<Open>,
+    last: Operand,
     backtracks: bool,
     /// Whether large repetitions are counted.
     counts: bool,
@@ -204,76 +208,74 @@ struct Translator<'a> {
     /// The lookarounds and atomic groups so far, and whether it is within one.
     atomics: usize,
     is_atomic: bool,
-    /// Whether case may be ignored.
-    folds: bool,
     groups: usize,
     /// Size that no repetition multiplies.
     overhead: usize,
 }
 
-impl<'a> Translator<'a> {
-    fn pattern(&mut self) -> Result<Cost, &'static str> {
-        let (mut total, mut outer) = (Cost::default(), Vec::new());
-        // What a repetition would repeat.
-        let mut last: Option<Cost> = None;
-        // Where that begins in the output, and the count of `atomics` before it.
-        let (mut start, mut atomics) = (None, 0);
-        while let Some(character) = self.next() {
-            if matches!(character, '*' | '+' | '?' | '{') {
-                let mut repeated = last.ok_or("repeats nothing")?;
-                let more =
-                    self.repeat(character, repeated, start.take(), self.atomics > atomics)?.saturating_sub(1);
-                let copy = if repeated.width == 1 { Cost { width: 0, ..repeated } } else { repeated };
-                total.add(copy, more);
-                repeated.add(copy, more);
-                last = self.rest.starts_with('{').then_some(repeated);
-                continue;
+impl Estimator {
+    fn add(&mut self, Token { mut text, kind }: Token) {
+        let mut operand =
+            Operand { start: Some(self.out.len()), atomics: self.atomics, ..Operand::default() };
+        operand.cost = match kind {
+            Kind::Repetition(repetition) => return self.repeat(&text, repetition),
+            Kind::Sign(sign) => Cost::single(sign.len_utf8()),
+            Kind::Anchor | Kind::Separator => Cost::ASCII,
+            Kind::Class { wide_ranges, properties, folds } => {
+                self.overhead += if folds { FOLDING_SIZE * properties.max(wide_ranges.min(1)) } else { 0 };
+                Cost::single(1 + wide_ranges * WIDE_RANGE_SIZE + properties * PROPERTY_SIZE)
             }
-            (start, atomics) = (Some(self.out.len()), self.atomics);
-            if !matches!(character, '\\' | '[') {
-                self.out.push(character);
+            Kind::Open { is_atomic } => {
+                self.open(Operand { is_group: true, ..operand }, is_atomic);
+                Cost::ASCII
             }
-            last = match character {
-                '\\' => Some(match self.escape()? {
-                    Escape::Character(character) => self.literal(character),
-                    Escape::Other(cost) => cost,
-                }),
-                '[' => Some(self.class()?),
-                '(' => {
-                    outer.push(Open {
-                        before: std::mem::take(&mut total),
-                        start,
-                        atomics,
-                        was_atomic: self.is_atomic,
-                    });
-                    self.group()?;
-                    None
-                }
-                ')' => {
-                    let open = outer.pop().ok_or("closes a group that is not open")?;
-                    (start, atomics, self.is_atomic) = (open.start, open.atomics, open.was_atomic);
-                    Some(std::mem::replace(&mut total, open.before))
-                }
-                '|' => None,
-                '.' => Some(Cost::WIDE),
-                _ => Some(Cost::single(character.len_utf8())),
-            };
-            total.add(last.unwrap_or(Cost::ASCII), 1);
-        }
-        if outer.is_empty() { Ok(total) } else { Err("does not close a group") }
+            Kind::Close => {
+                let open = self.outer.pop().expect("the translator closes only open groups");
+                (operand, self.is_atomic) = (open.group, open.was_atomic);
+                std::mem::replace(&mut self.total, open.before)
+            }
+            Kind::WordBoundary { is_negated } => {
+                // The library's own boundary knows all letters, and is much cheaper than the lookarounds of the translation.
+                text = (if is_negated { r"\B" } else { r"\b" }).to_owned();
+                self.backtracks = true;
+                Cost::single(BASE_SIZE)
+            }
+            Kind::Backtracking => {
+                (self.backtracks, self.reach.scanned) = (true, usize::MAX);
+                Cost::single(BASE_SIZE)
+            }
+        };
+        self.out += &text;
+        self.total.add(operand.cost, 1);
+        self.last = operand;
     }
 
-    /// How many copies of what it repeats the automaton needs.
-    fn repeat(
-        &mut self,
-        sign: char,
-        repeated: Cost,
-        start: Option<usize>,
-        has_atomic: bool,
-    ) -> Result<usize, &'static str> {
-        let end = self.out.len();
-        let is_group = start.is_none_or(|start| self.out[start..].starts_with('('));
-        let Repetition { min, max, is_possessive } = self.repetition(sign)?;
+    fn open(&mut self, group: Operand, is_atomic: bool) {
+        self.outer.push(Open { group, before: std::mem::take(&mut self.total), was_atomic: self.is_atomic });
+        self.groups += 1;
+        if is_atomic {
+            (self.atomics, self.is_atomic) = (self.atomics + 1, true);
+            // It is compiled on its own.
+            self.overhead += BASE_SIZE;
+            self.backtracks = true;
+        }
+    }
+
+    fn repeat(&mut self, text: &str, repetition: Repetition) {
+        let more = self.copies(repetition).saturating_sub(1);
+        self.out += text;
+        self.backtracks |= repetition.is_possessive;
+        let repeated = self.last.cost;
+        let copy = if repeated.width == 1 { Cost { width: 0, ..repeated } } else { repeated };
+        self.total.add(copy, more);
+        self.last.cost.add(copy, more);
+        (self.last.start, self.last.is_group) = (None, true);
+    }
+
+    /// How many copies of the last operand the automaton needs. If they are too many, it is rewritten so that it is counted instead.
+    fn copies(&mut self, Repetition { min, max, is_possessive }: Repetition) -> usize {
+        let Operand { cost: repeated, start, is_group, atomics } = self.last;
+        let has_atomic = self.atomics > atomics;
         let (copies, goes_back_at_once) = (max.unwrap_or(min), self.is_atomic || is_possessive);
         // A loop around a lookaround is no automaton's: it goes back round by round.
         if is_possessive || (max.is_none() && (goes_back_at_once || !has_atomic)) {
@@ -287,13 +289,13 @@ impl<'a> Translator<'a> {
             && min <= if is_group { 1 } else { COUNTED_MIN_MAX }
             && repeated.size.saturating_mul(copies) > COUNTED_SIZE_MIN;
         let advances =
-            |start: usize| Expr::parse_tree(&self.out[start..end]).is_ok_and(|it| always_reads(&it.expr));
+            |start: usize| Expr::parse_tree(&self.out[start..]).is_ok_and(|it| always_reads(&it.expr));
         let Some(start) = start.filter(|start| self.counts && is_large && advances(*start)) else {
-            return Ok(copies);
+            return copies;
         };
         // An atomic group around nothing, or one character, changes nothing except that the library counts the repetitions.
         let (before, after) = if is_group { ("(?:", "(?>))") } else { ("(?>", ")") };
-        self.out.insert_str(end, after);
+        self.out += after;
         self.out.insert_str(start, before);
         self.backtracks = true;
         self.overhead += BASE_SIZE;
@@ -302,203 +304,7 @@ impl<'a> Translator<'a> {
         } else {
             min.max(1)
         });
-        Ok(1)
-    }
-
-    fn repetition(&mut self, sign: char) -> Result<Repetition, &'static str> {
-        const MALFORMED: &str = "has a \"{\" that begins no count";
-        self.out.push(sign);
-        let mut bounds = (usize::from(sign == '+'), (sign == '?').then_some(1));
-        if sign == '{' {
-            let counts = self.until('}').ok_or(MALFORMED)?;
-            let (min, max) = counts
-                .split_once(',')
-                .filter(|(_, max)| !max.is_empty())
-                .unwrap_or_else(|| (counts.trim_end_matches(','), counts.trim_end_matches(',')));
-            let (min, max) = min.parse::<usize>().ok().zip(max.parse().ok()).ok_or(MALFORMED)?;
-            if min > max {
-                return Err(MALFORMED);
-            }
-            bounds = (min, (!counts.ends_with(',')).then_some(max));
-            self.out += &format!("{counts}}}");
-        }
-        let is_possessive = !self.copy("?") && self.copy("+");
-        self.backtracks |= is_possessive;
-        Ok(Repetition { min: bounds.0, max: bounds.1, is_possessive })
-    }
-
-    fn group(&mut self) -> Result<(), &'static str> {
-        self.groups += 1;
-        if !self.copy("?") {
-            return Ok(());
-        }
-        // With this flag, a part of the pattern cannot be understood on its own.
-        self.counts &= !self.rest.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'x');
-        self.folds |= self.rest.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'i');
-        if ["=", "!", ">", "<=", "<!"].into_iter().any(|kind| self.copy(kind)) {
-            (self.atomics, self.is_atomic) = (self.atomics + 1, true);
-            // It is compiled on its own.
-            self.overhead += BASE_SIZE;
-            self.backtracks = true;
-        } else if !self.rest.starts_with(|kind| ":<idmsuxU-)".contains(kind)) {
-            return Err("has an unknown kind of group");
-        }
-        Ok(())
-    }
-
-    fn class(&mut self) -> Result<Cost, &'static str> {
-        const OPEN: &str = "does not close a \"[\"";
-        let (mut size, mut depth, mut character) = (0, 0, '[');
-        // Right after the opening, "]" is a member.
-        let mut empty = true;
-        loop {
-            let was_empty = std::mem::replace(&mut empty, character == '[');
-            if character == '[' {
-                depth += 1;
-                self.out.push('[');
-                size += if self.copy("^") { Cost::WIDE.size } else { 0 };
-            } else if character == ']' && !was_empty {
-                depth -= 1;
-                self.out.push(']');
-                if depth == 0 {
-                    self.overhead += if self.folds && size > 0 { FOLDING_SIZE } else { 0 };
-                    return Ok(Cost::single(size + 1));
-                }
-            } else if character == '&' && self.copy("&") {
-                self.out.push('&');
-            } else {
-                match self.member(character)? {
-                    Escape::Other(cost) => size += cost.size - 1,
-                    Escape::Character(first) => {
-                        let mut last = first;
-                        self.literal(first);
-                        if !self.rest.starts_with("-]") && !self.rest.starts_with("-[") && self.copy("-") {
-                            let end = self.next().ok_or(OPEN)?;
-                            last = match self.member(end)? {
-                                Escape::Character(last) if first <= last => last,
-                                _ => return Err("has a range that ends before it begins"),
-                            };
-                            self.literal(last);
-                        }
-                        size += if last.is_ascii() { 0 } else { Cost::WIDE.size };
-                    }
-                }
-            }
-            character = self.next().ok_or(OPEN)?;
-        }
-    }
-
-    fn member(&mut self, character: char) -> Result<Escape, &'static str> {
-        if character == '\\' { self.escape() } else { Ok(Escape::Character(character)) }
-    }
-
-    fn escape(&mut self) -> Result<Escape, &'static str> {
-        const MALFORMED: &str = "has a \"\\\" that begins nothing known";
-        let letter = self.next().ok_or(MALFORMED)?;
-        let code = match letter {
-            'a' => Some(7),
-            'e' => Some(27),
-            'f' => Some(12),
-            'n' => Some(10),
-            'r' => Some(13),
-            't' => Some(9),
-            'c' => self.next().map(|control| u32::from(control) ^ 64),
-            '0' => self.digits(
-                self.rest.bytes().take(3).take_while(|digit| matches!(digit, b'0'..=b'7')).count(),
-                8,
-            ),
-            'x' if self.skip("{") => self.until('}').and_then(|digits| u32::from_str_radix(digits, 16).ok()),
-            'x' => self.digits(2, 16),
-            'u' => self.utf16(),
-            _ if letter.is_ascii_alphanumeric() => {
-                return self.named(letter).map(Escape::Other).ok_or(MALFORMED);
-            }
-            _ => Some(letter.into()),
-        };
-        // Half a pair of surrogates is in no text, but may end a range.
-        let code = code.map(|code| if (0xd800..0xe000).contains(&code) { 0xd7ff } else { code });
-        code.and_then(char::from_u32).map(Escape::Character).ok_or(MALFORMED)
-    }
-
-    fn utf16(&mut self) -> Option<u32> {
-        let (high, rest) = (self.digits(4, 16)?, self.rest);
-        if (0xd800..0xdc00).contains(&high)
-            && self.skip("\\u")
-            && let Some(low @ 0xdc00..0xe000) = self.digits(4, 16)
-        {
-            return Some(0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00));
-        }
-        self.rest = rest;
-        Some(high)
-    }
-
-    /// A class, a boundary or a back reference. Java's classes know only ASCII.
-    fn named(&mut self, letter: char) -> Option<Cost> {
-        let members = match letter {
-            'd' | 'D' => "0-9".to_owned(),
-            'w' | 'W' => "0-9A-Z_a-z".to_owned(),
-            's' | 'S' => r"\x09-\x0D\x20".to_owned(),
-            'h' | 'H' => r"\x09\x20\xA0".to_owned(),
-            'v' | 'V' => r"\x0A-\x0D\x85".to_owned(),
-            'p' | 'P' => {
-                match if self.skip("{") { self.until('}')?.to_owned() } else { self.next()?.to_string() }
-                    .as_str()
-                {
-                    name @ ("Lower" | "Upper" | "ASCII" | "Alpha" | "Digit" | "Alnum" | "Punct" | "Graph"
-                    | "Print" | "Blank" | "Cntrl" | "XDigit" | "Space") => {
-                        format!("[:{}:]", name.to_lowercase())
-                    }
-                    name => {
-                        self.out += &format!("\\{letter}{{{}}}", name.strip_prefix("Is").unwrap_or(name));
-                        self.overhead += if self.folds { FOLDING_SIZE } else { 0 };
-                        return Some(Cost::UNICODE_PROPERTY);
-                    }
-                }
-            }
-            'A' | 'z' | 'Z' | 'b' | 'B' | 'G' | 'R' | 'X' | 'N' | 'k' | '1'..='9' => {
-                self.backtracks |= !matches!(letter, 'A' | 'z');
-                if matches!(letter, 'Z' | 'X' | 'k' | '1'..='9') {
-                    self.reach.scanned = usize::MAX;
-                }
-                self.out += &format!("\\{letter}");
-                return Some(Cost::single(BASE_SIZE));
-            }
-            _ => return None,
-        };
-        let negated = letter.is_ascii_uppercase();
-        self.out += &format!("[{}{members}]", if negated { "^" } else { "" });
-        Some(if negated { Cost::WIDE } else { Cost::ASCII })
-    }
-
-    fn literal(&mut self, character: char) -> Cost {
-        self.out += &format!("\\x{{{:X}}}", u32::from(character));
-        Cost::single(character.len_utf8())
-    }
-
-    fn next(&mut self) -> Option<char> {
-        let character = self.rest.chars().next()?;
-        self.rest = &self.rest[character.len_utf8()..];
-        Some(character)
-    }
-
-    fn skip(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
-    }
-
-    fn copy(&mut self, prefix: &str) -> bool {
-        self.skip(prefix).then(|| self.out.push_str(prefix)).is_some()
-    }
-
-    fn until(&mut self, end: char) -> Option<&'a str> {
-        let (before, rest) = self.rest.split_once(end)?;
-        self.rest = rest;
-        Some(before)
-    }
-
-    fn digits(&mut self, count: usize, radix: u32) -> Option<u32> {
-        let (digits, rest) = self.rest.split_at_checked(count)?;
-        self.rest = rest;
-        u32::from_str_radix(digits, radix).ok()
+        1
     }
 }
 
@@ -512,22 +318,4 @@ fn always_reads(expr: &Expr) -> bool {
         Expr::AtomicGroup(child) | Expr::Repeat { child, lo: 1.., .. } => always_reads(child),
         _ => false,
     }
-}
-
-/// With escapes in the place of `\Q...\E`.
-fn unquote(source: &str) -> String {
-    let (mut unquoted, mut rest) = (String::new(), source);
-    while let Some((before, after)) = rest.split_once('\\') {
-        unquoted += before;
-        let (escaped, after) = after.split_at(after.chars().next().map_or(0, char::len_utf8));
-        if escaped == "Q" {
-            let quoted;
-            (quoted, rest) = after.split_once("\\E").unwrap_or((after, ""));
-            unquoted.extend(quoted.chars().map(|character| format!("\\x{{{:X}}}", u32::from(character))));
-        } else {
-            unquoted.extend(["\\", escaped]);
-            rest = after;
-        }
-    }
-    unquoted + rest
 }

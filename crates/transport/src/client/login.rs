@@ -120,5 +120,5 @@ pub fn nonce() -> String {
     #[cfg(not(target_os = "linux"))]
     let is_filled = aws_lc_rs::rand::fill(&mut bytes).is_ok();
     assert!(is_filled, "the system has random numbers");
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(bytes)
 }

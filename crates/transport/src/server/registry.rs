@@ -10,6 +10,7 @@ use crate::limits::{
     ENDED_LINES_MAX, LOGIN_PLACE_MIN, OVERDRAFT_MAX, STALLED_BYTES_MIN, STALLED_MAX, STALLED_PART,
     SWEEP_PAUSE_MAX,
 };
+use crate::token_bucket::{Rate, TokenBucket};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::future::poll_fn;
@@ -138,38 +139,19 @@ struct State {
     per_listener: HashMap<Arc<str>, usize>,
     last_id: u64,
     /// For `max.connection.creation.rate`.
-    rate_limiter: RateLimiter,
+    creation_bucket: TokenBucket,
     /// For the creation rates of single listeners.
-    listener_rate_limiters: HashMap<Arc<str>, RateLimiter>,
+    listener_buckets: HashMap<Arc<str>, TokenBucket>,
     /// For addresses from which connections have come lately.
-    ip_rate_limiters: HashMap<IpAddr, RateLimiter>,
+    ip_buckets: HashMap<IpAddr, (TokenBucket, Rate)>,
 }
 
-/// When the next connection may be accepted.
-#[derive(Debug, Clone, Copy)]
-struct RateLimiter(Instant);
-
-impl RateLimiter {
-    /// Takes the next place at `rate` connections per second, and returns how long to wait for it.
-    fn take(&mut self, rate: Option<u32>, now: Instant) -> Duration {
-        let Some(rate) = rate else { return Duration::ZERO };
-        let gap = Duration::from_secs(1) / rate.max(1);
-        // What the rate allows in a tenth of a second may come in a burst.
-        let earliest = now.checked_sub((gap * (rate / 10)).min(Duration::from_millis(100))).unwrap_or(now);
-        let turn = self.0.max(earliest);
-        self.0 = turn + gap;
-        turn.saturating_duration_since(now)
-    }
-
-    /// Takes a place at `rate` connections per second, of which a second's worth may come in a burst. False if there is none now.
-    fn take_now(&mut self, rate: u32, now: Instant) -> bool {
-        let turn = self.0.max(now.checked_sub(Duration::from_secs(1)).unwrap_or(now));
-        let is_free = turn < now;
-        if is_free {
-            self.0 = turn + Duration::from_secs(1) / rate.max(1);
-        }
-        is_free
-    }
+/// Takes the next place at `rate` connections per second, and returns how long to wait for it.
+fn creation_delay(bucket: &mut TokenBucket, rate: Option<u32>, now: Instant) -> Duration {
+    let Some(rate) = rate.map(|rate| rate.max(1)) else { return Duration::ZERO };
+    // The whole connections that the rate allows in a tenth of a second may come in a burst.
+    let burst = Duration::from_secs(1) * (rate / 10) / rate;
+    bucket.take_turn(Rate { per_second: rate.into(), burst }, now)
 }
 
 /// Why a connection was refused.
@@ -204,9 +186,9 @@ impl Registry {
             per_ip: HashMap::new(),
             per_listener: HashMap::new(),
             last_id: 0,
-            rate_limiter: RateLimiter(started),
-            listener_rate_limiters: HashMap::new(),
-            ip_rate_limiters: HashMap::new(),
+            creation_bucket: TokenBucket::new(started),
+            listener_buckets: HashMap::new(),
+            ip_buckets: HashMap::new(),
         };
         Registry {
             service,
@@ -252,24 +234,27 @@ impl Registry {
         now: Instant,
     ) -> Result<Duration, Refusal> {
         let mut state = self.state();
-        let State { limits, rate_limiter, listener_rate_limiters, ip_rate_limiters, .. } = &mut *state;
+        let State { limits, creation_bucket, listener_buckets, ip_buckets, .. } = &mut *state;
         let is_exempt = limits.exempt_listener.as_deref() == Some(&**listener);
         let of_ip = limits.per_ip_rate_overrides.get(&ip).map(|rate| (ip, *rate));
         let of_network = limits.per_ip_rate_max.map(|rate| (network(ip), rate));
         if let Some((counted_as, rate)) = of_ip.or(of_network).filter(|_| !is_exempt) {
-            let second_ago = now.checked_sub(Duration::from_secs(1)).unwrap_or(now);
-            let rate_limiter = ip_rate_limiters.entry(counted_as).or_insert(RateLimiter(second_ago));
-            if !rate_limiter.take_now(rate, now) {
+            let allowed = Rate { per_second: rate.max(1).into(), burst: Duration::from_secs(1) };
+            let (bucket, last_rate) =
+                ip_buckets.entry(counted_as).or_insert((TokenBucket::new(now), allowed));
+            *last_rate = allowed;
+            if bucket.credit(allowed, now) <= 0.0 {
                 return Err(Refusal::PerIpRate(rate));
             }
+            bucket.take(1.0, allowed, now);
         }
         let own_rate = limits.listeners.get(&**listener).and_then(|own| own.creation_rate_max);
-        let own =
-            listener_rate_limiters.entry(listener.clone()).or_insert(RateLimiter(now)).take(own_rate, now);
+        let own_bucket = listener_buckets.entry(listener.clone()).or_insert(TokenBucket::new(now));
+        let own = creation_delay(own_bucket, own_rate, now);
         if is_exempt {
             return Ok(own);
         }
-        Ok(own.max(rate_limiter.take(limits.creation_rate_max, now)))
+        Ok(own.max(creation_delay(creation_bucket, limits.creation_rate_max, now)))
     }
 
     /// Admits a connection, or returns why not. If there is no place, it may replace one that has not logged in, or be admitted beyond the
@@ -340,9 +325,7 @@ impl Registry {
         self.clock_ms.store(now_ms, Ordering::Relaxed);
         let mut state = self.state();
         // An address that can use its full rate again need not be remembered.
-        state
-            .ip_rate_limiters
-            .retain(|_, rate_limiter| now.saturating_duration_since(rate_limiter.0) < Duration::from_secs(1));
+        state.ip_buckets.retain(|_, (bucket, rate)| !bucket.is_full(*rate, now));
         state.unauthenticated.retain(|_, control| control.is_unauthenticated());
         state.surplus.clear();
         for control in state.connections.values() {

@@ -8,8 +8,6 @@ mod directory;
 mod explain;
 #[cfg(feature = "testing")]
 pub mod fuzzing;
-#[cfg(feature = "server")]
-mod java_pattern;
 mod jks;
 mod key_cost;
 mod keys;
@@ -28,8 +26,6 @@ pub use client::{ClientTls, https_config};
 pub use explain::explain;
 #[cfg(feature = "server")]
 pub(crate) use explain::{explain_handshake, is_disconnection};
-#[cfg(feature = "server")]
-pub use java_pattern::{JavaPattern, Undecided, java_pattern_matches};
 pub use keys::BadKey;
 #[cfg(feature = "server")]
 pub use principal::{PrincipalRules, RuleError};

@@ -1,12 +1,10 @@
 //! Determines a client's principal by its certificate: the subject's name in Java's format, mapped by `ssl.principal.mapping.rules`
 //! (KIP-371).
 
-use std::fmt::Write as _;
-
+use ottla_pattern::java::{JavaPattern, Undecided};
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::der::{Any, Decode as _, Encode as _, Tag, Tagged as _};
 
-use super::java_pattern::{JavaPattern, Undecided};
 use super::trust::Certificate;
 
 /// Attributes that have a name in RFC 2253; all others are written by number.
@@ -49,11 +47,7 @@ fn attribute(attribute: &AttributeTypeAndValue) -> String {
     if let (Some(keyword), Some(text)) = (keyword, text(&attribute.value)) {
         return format!("{keyword}={}", escaped(&text));
     }
-    let mut text = format!("{}=#", keyword.unwrap_or(&number));
-    for byte in attribute.value.to_der().unwrap_or_default() {
-        write!(text, "{byte:02x}").expect("writing to a string does not fail");
-    }
-    text
+    format!("{}=#{}", keyword.unwrap_or(&number), hex::encode(attribute.value.to_der().unwrap_or_default()))
 }
 
 /// A value as text; `None` if it is no text, or not in the encoding of its type. Java reads every type as UTF-8, even if characters

@@ -184,9 +184,9 @@ impl Store {
                 (StoreFormat::Any | StoreFormat::Pkcs12, true) => return Ok(Content::Pkcs12(bytes)),
                 (StoreFormat::Any | StoreFormat::Pem, false) => {}
             }
-            // Programs in C may write the zero byte at the end of their text, too.
-            let text =
-                text::decode(&bytes).or_else(|error| text::decode(bytes.strip_suffix(&[0]).ok_or(error)?));
+            // Programs in C may write the zero byte at the end of their text, too. In UTF-16, it is half of a character.
+            let unterminated = bytes.strip_suffix(&[0]).filter(|_| !text::has_byte_order_mark(&bytes));
+            let text = text::decode(unterminated.unwrap_or(&bytes));
             texts +=
                 &text.map_err(|error| self.unusable(format!("this is not PEM, PKCS12 or JKS: {error}")))?;
             texts.push('\n');

@@ -138,9 +138,9 @@ fn kafkas_own_settings_are_understood() {
         2,
         "sasl.mechanism: choose one of",
     );
-    // Encoded like files of old editors. The user is given by options.
+    // The user is given by options.
     let nobody = directory.path().join("nobody.properties");
-    let settings = b"# caf\xe9\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n";
+    let settings = "# café\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n";
     std::fs::write(&nobody, settings).expect("a file");
     let nobody = nobody.to_str().expect("a path");
     let carol = ["health", "--command-config", nobody, "--user", "carol"];

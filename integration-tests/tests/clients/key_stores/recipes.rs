@@ -281,14 +281,14 @@ async fn pem_is_read_however_it_was_saved() {
     let wide =
         |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
     let (little, big) = (wide(&marked, u16::to_le_bytes), wide(&marked, u16::to_be_bytes));
-    for saved in
-        [marked.as_bytes(), &little, &big, &wide(&windows, u16::to_le_bytes), format!("{store}\0").as_bytes()]
-    {
+    for saved in [marked.as_bytes(), &little, &big, format!("{store}\0").as_bytes()] {
         fs::write(files.0.path().join("saved"), saved).unwrap();
         files.check("keys=saved trust=saved", "keys=saved trust=saved", "User:CN=broker").await;
     }
     fs::write(files.0.path().join("mixed"), [store.as_bytes(), &little].concat()).unwrap();
     assert!(files.error("keys=mixed").contains("save the file as UTF-8"));
+    fs::write(files.0.path().join("unmarked"), wide(&windows, u16::to_le_bytes)).unwrap();
+    assert!(files.error("keys=unmarked").contains("line 1 has zero bytes"));
     // A value of a properties file that is continued over lines has no line ends left.
     for text in [marked, store.replace('\n', " "), store.replace('\n', "")] {
         let texts = ["ssl.keystore.key", "ssl.keystore.certificate.chain", "ssl.truststore.certificates"];

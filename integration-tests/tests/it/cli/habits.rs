@@ -98,7 +98,7 @@ fn commands_that_delete_or_rewind_never_guess() {
     let broker = Broker::start_default();
     let ottla = |line| said(&broker, &words(line));
     ottla("topic create t --partitions 2");
-    said_with(&broker, &words("produce t --partition 0"), b"a\rb\rc\r");
+    said_with(&broker, &words("produce t --partition 0"), b"a\r\nb\r\nc\r\n");
     assert_says(&broker, "group reset readers -t t --to 0", 0, "\"readers\" did not exist, and was created");
     for (line, code, part) in [
         ("topic purge t --before 4", 2, "beyond the end of every selected partition, which is 3 at most"),

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
-use ottla_broker_clients::admission::token_bucket::{Rate, TokenBucket};
 use ottla_partition::sessions::throttle::{TakesTurns, Usage};
+use ottla_transport::token_bucket::{Rate, TokenBucket};
 use tokio::sync::Notify;
 
 /// A turn has the bytes of this time, and as much is saved up. So the rate is reached as long as a fetch takes no longer.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ottla_broker_clients::admission::token_bucket::{Rate, TokenBucket};
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_node::config::effective;
 use ottla_broker_node::membership::controller_client::ControllerClient;
@@ -12,6 +11,7 @@ use ottla_cluster::tiering::TierRequest;
 use ottla_drivers::tiering::{Host, Job, Permit};
 use ottla_process::random;
 use ottla_protocol::generated::ErrorCode;
+use ottla_transport::token_bucket::{Rate, TokenBucket};
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 

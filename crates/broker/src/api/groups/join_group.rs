@@ -1,6 +1,5 @@
 //! JoinGroup: adds a member to a classic group. The response waits for the rebalance.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use ottla_broker_coordination::handler_response::HandlerResponse;
@@ -72,15 +71,8 @@ fn new_member_id(client: &Client, request: &JoinGroupRequest) -> Str {
     let prefix = &prefix[..prefix.floor_char_boundary(MEMBER_ID_PREFIX_BYTES_MAX)];
     let Uuid(mut bytes) = random::id();
     (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
-    let mut id = String::with_capacity(prefix.len() + 37);
-    id.push_str(prefix);
-    for (at, byte) in bytes.iter().enumerate() {
-        if matches!(at, 0 | 4 | 6 | 8 | 10) {
-            id.push('-');
-        }
-        write!(id, "{byte:02x}").expect("a String takes everything");
-    }
-    id.into()
+    let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex::encode(&bytes[range]));
+    format!("{prefix}-{}", groups.join("-")).into()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! is noted as a gap.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all, join3};
 use ottla_protocol::generated::explain_clients::{
@@ -70,8 +70,7 @@ impl Admin {
             evidence.errors.retain(|error| !is_own_tool(&error.client_id));
             // Positions and offsets come before the ends of the logs, or they could be beyond them.
             self.gather_connections(&mut evidence).await;
-            let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-            evidence.now_ms = i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX);
+            evidence.now_ms = crate::producer::now_ms();
             if evidence.group.is_some() {
                 let progress = self.gather_progress(&mut evidence).await;
                 self.gather_topics(&mut evidence, &progress).await;

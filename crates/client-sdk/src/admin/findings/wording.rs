@@ -5,19 +5,9 @@ use std::fmt::Write;
 use ottla_protocol::generated::explain_clients::ExplainedConnection;
 pub use ottla_protocol::text::counted;
 use ottla_protocol::text::is_unprintable;
+pub(super) use ottla_protocol::text::span;
 
 use crate::admin::GroupMember;
-
-/// A duration, rounded for people.
-pub(super) fn span(ms: i64) -> String {
-    let seconds = ms.max(0) / 1000;
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
-    }
-}
 
 pub(super) fn member(member: &GroupMember) -> String {
     client(&member.client_id, &member.host)

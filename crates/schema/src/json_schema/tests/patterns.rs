@@ -26,8 +26,26 @@ fn ordinary_patterns_decide_on_long_strings() {
 }
 
 #[test]
+fn flags_and_properties_apply_to_all_of_unicode_and_to_several_lines() {
+    for (pattern, good, bad) in [
+        ("(?s)^a.b$", "a\nb", "a\n\nb"),
+        ("^a.b$", "a b", "a\nb"),
+        ("(?m)^b$", "a\nb\nc", "ab"),
+        (r"(?m)\Ab\z", "b", "a\nb"),
+        ("(?i)^grün$", "GRÜN", "GRUN"),
+        (r"\bn", "ü n", "ün"),
+        (r"^\p{Script=Greek}\p{IsEmoji}\p{javaLowerCase}$", "α😀ü", "α😀Ü"),
+    ] {
+        let schema = schema(&json!({"pattern": pattern}));
+        assert_eq!(validate(&schema, &json!(good)), Ok(()), "{pattern}");
+        let error = validate(&schema, &json!(bad)).unwrap_err().to_string();
+        assert!(error.contains("does not match"), "{pattern}: {error}");
+    }
+}
+
+#[test]
 fn a_pattern_that_cannot_be_evaluated_is_refused_unless_it_is_stored() {
-    for pattern in [r"\p{javaLowerCase}", r"\p{Nothing}", r"(a)\2"] {
+    for pattern in [r"\p{javaMirrored}", r"\p{Nothing}", r"(a)\2"] {
         let stored = Schema::parse(&json!({"pattern": pattern}).to_string(), &[]).unwrap();
         assert!(stored.check_new().unwrap_err().to_string().contains(pattern));
         assert!(stored.validate(b"1").is_ok() && stored.validate(b"\"a\"").is_err());

@@ -3,12 +3,12 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use ottla_broker_clients::admission::token_bucket::Rate;
 use ottla_cluster::image::Uploaded;
 use ottla_drivers::tiering::manifest_stamp;
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::Offset;
 use ottla_tier::{Footer, Manifest, ObjectEntry, Span, Stamp, TierError};
+use ottla_transport::token_bucket::Rate;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

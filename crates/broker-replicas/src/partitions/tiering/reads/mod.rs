@@ -20,7 +20,6 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, Once};
 
 use bytes::Bytes;
-use ottla_broker_clients::admission::token_bucket::TokenBucket;
 use ottla_broker_clients::limits::REFUSAL_LINES_MAX;
 use ottla_broker_clients::metrics::Metrics;
 use ottla_broker_clients::metrics::budgets::Limit;
@@ -33,6 +32,7 @@ use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::ids::{Offset, Uuid};
 use ottla_tier::TierError;
 use ottla_transport::server::LogGate;
+use ottla_transport::token_bucket::TokenBucket;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;

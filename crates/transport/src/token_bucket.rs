@@ -19,13 +19,24 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
+    /// A bucket that allows a whole burst at once.
     pub fn new(now: Instant) -> Self {
         Self { used: 0.0, as_of: now }
     }
 
+    /// A bucket that has nothing saved up.
+    pub fn empty(rate: Rate, now: Instant) -> Self {
+        Self { used: rate.burst.as_secs_f64() * rate.per_second, as_of: now }
+    }
+
     /// What is left of the burst; negative in debt.
-    pub(crate) fn credit(&self, rate: Rate, now: Instant) -> f64 {
+    pub fn credit(&self, rate: Rate, now: Instant) -> f64 {
         rate.burst.as_secs_f64() * rate.per_second - self.unpaid(rate, now)
+    }
+
+    /// Whether a whole burst is saved up, as in a new bucket.
+    pub fn is_full(&self, rate: Rate, now: Instant) -> bool {
+        self.unpaid(rate, now) == 0.0
     }
 
     fn unpaid(&self, rate: Rate, now: Instant) -> f64 {
@@ -42,6 +53,13 @@ impl TokenBucket {
             return Duration::ZERO;
         }
         Duration::try_from_secs_f64(debt / rate.per_second).unwrap_or(Duration::MAX)
+    }
+
+    /// Counts one event, and returns how long it has to wait for the debt of those before it.
+    pub fn take_turn(&mut self, rate: Rate, now: Instant) -> Duration {
+        let wait = self.take(0.0, rate, now);
+        self.used += 1.0;
+        wait
     }
 }
 
@@ -60,6 +78,14 @@ mod tests {
         assert_eq!(bucket.take(0.0, RATE, start + Duration::from_secs(1)), Duration::from_secs(2));
         let later = start + Duration::from_secs(3600);
         assert_eq!(bucket.take(300.0, RATE, later), Duration::from_secs(1), "only one burst is saved up");
+    }
+
+    #[test]
+    fn turns_are_evenly_spaced_and_the_first_is_at_once() {
+        let now = Instant::now();
+        let mut bucket = TokenBucket::empty(RATE, now);
+        assert_eq!([(); 3].map(|()| bucket.take_turn(RATE, now)), [0, 10, 20].map(Duration::from_millis));
+        assert!(!bucket.is_full(RATE, now + RATE.burst) && bucket.is_full(RATE, now + 2 * RATE.burst));
     }
 
     #[test]
