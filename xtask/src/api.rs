@@ -1,5 +1,5 @@
 //! Lists the public API of each crate that users link in its `public-api.txt`, so that the diff shows every change
-//! and the next version can be chosen accordingly. Changes that break programs are refused until the version rises
+//! and the next version can be chosen accordingly. Changes that break programs are refused without an upgrade step
 //! (`semver`). This reads the source, so it needs no particular compiler version. Types that are re-exported from other
 //! crates of the workspace are included. That is why cargo-semver-checks and cargo-public-api cannot do this: they read
 //! rustdoc's JSON, which is unstable and has only the name of a type from another crate, not its members. Items are listed whatever
@@ -38,9 +38,7 @@ fn update(root: &Path, name: &str, write: bool) -> Result<()> {
     let (old, new): (BTreeSet<_>, BTreeSet<_>) = (known.lines().collect(), page.lines().collect());
     old.difference(&new).for_each(|line| println!("- {line}"));
     new.difference(&old).for_each(|line| println!("+ {line}"));
-    bail!(
-        "the public API of ottla-{name} has changed: if that is wanted, run `make gen` and think of the version"
-    )
+    bail!("the public API of ottla-{name} has changed: if that is wanted, run `make gen`")
 }
 
 /// Stores the pages as those of a release.
@@ -137,7 +135,7 @@ fn page(root: &Path, name: &str) -> Result<String> {
     }
     let mut out = format!(
         "# What programs see of ottla-{name}. Written by `make gen`, checked by `make check`.\n\
-         # What the last release has (released-api.txt) stays until the major version rises (before 1.0: the minor one).\n"
+         # What the last release has (released-api.txt) stays, unless an upgrade step in CHANGELOG.md names the item.\n"
     );
     for entry in entries.values() {
         out += &format!("\n{}\n", entry.title);
