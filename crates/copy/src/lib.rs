@@ -9,7 +9,7 @@
 //! 2. Each round reads positions, then bounds, and transfers what is missing. AppendBatches leads to `Partition::append_copied`, which stamps the
 //!    leader epoch and appends as a follower does, gaps included; replication is the usual one. Positions are stored with
 //!    CommitCopiedOffsets, and give way to those of clients. Until a run that ends has opened a topic, its groups
-//!    wait for them (`cluster::pending`).
+//!    wait for them (`cluster::offsets::pending`).
 //! 3. `copy::cut` chooses the end: all below some offsets, and beyond them only the rest of each transaction that crosses them. Such a tail has
 //!    gaps, so the sink stores the cut before it is written.
 //! 4. Opening puts the ends into the metadata as marks, and raises the leader epochs, so that every follower knows a mark before it passes it.
@@ -18,14 +18,14 @@
 //! # A standby
 //!
 //! `engine::mirror` repeats steps 1 and 2 for each topic on its own, and stores its rounds and problems in the target's metadata.
-//! `cluster::promotion` takes the place of steps 3 and 4 when the source is lost, and `cluster::failback` that of step 1 on an old primary.
+//! `cluster::standby::promotion` takes the place of steps 3 and 4 when the source is lost, and `cluster::standby::failback` that of step 1 on an old primary.
 //!
 //! # Differences
 //!
-//! Whatever a run cannot list or copy, and whatever `cluster::review` finds to differ, is a [`Note`] with a
+//! Whatever a run cannot list or copy, and whatever `cluster::access::review` finds to differ, is a [`Note`] with a
 //! `kind`. Every run prints it. A mirror also stores it as a problem, which `ottla health`, the alert and a
 //! promotion show until the cause is removed or an operator accepts it (`decisions`). A new copy is refused
-//! if a difference would let clients read it that the source denies (`cluster::review::exposure`).
+//! if a difference would let clients read it that the source denies (`cluster::access::review::exposure`).
 //!
 //! A note with a [`Lack`] is an omission: the command fails, and a backup stores it for those who list, verify or restore it.
 
@@ -55,13 +55,15 @@ pub use ottla_registry::{TOPIC as SCHEMAS_TOPIC, Unserved};
 pub use crate::backup::fuzzing;
 use crate::backup::{BackupSink, BackupSource};
 pub use crate::backup::{Condition, Listed, Place, list, verify};
-pub use crate::cluster::accepting::{ACCEPT_NONE, accept};
-pub use crate::cluster::failback::{
+use crate::cluster::schemas::{Handling, StoredSchemas};
+pub use crate::cluster::standby::accepting::{ACCEPT_NONE, accept};
+pub use crate::cluster::standby::failback::{
     Archive, Failback, Replacement, ReturnedTopic, Safekeeping, SavedRecord, fail_back,
 };
-pub use crate::cluster::promotion::{PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction, promote};
-pub use crate::cluster::resync::{ResyncedTopic, resync};
-use crate::cluster::schemas::{Handling, StoredSchemas};
+pub use crate::cluster::standby::promotion::{
+    PromotedTopic, Promotion, SKIPPED_SCHEMA_IDS, Transaction, promote,
+};
+pub use crate::cluster::standby::resync::{ResyncedTopic, resync};
 use crate::cluster::subjects::{self, TopicSchema};
 pub use crate::cluster::unserved::unserved;
 use crate::cluster::{ClusterSink, ClusterSource};
@@ -85,14 +87,14 @@ pub fn migrate<'a>(
     observer: &'a dyn Observer,
 ) -> LocalBoxFuture<'a, Result<Summary, Error>> {
     Box::pin(async move {
-        cluster::failback::refuse_old_primary(source, target, &options.selection, mode).await?;
+        cluster::standby::failback::refuse_old_primary(source, target, &options.selection, mode).await?;
         let mut notes =
             if cluster::may_have_transactions(source).await { transactions::notes(mode) } else { Vec::new() };
         notes.extend(cluster::unserved::notes(source, &options.selection).await);
         if mode == Mode::Follow {
-            notes.extend(cluster::waiting::check_mirror(target, &options.selection).await?);
+            notes.extend(cluster::offsets::waiting::check_mirror(target, &options.selection).await?);
         } else {
-            cluster::upstream::refuse_unfinished(source, &options.selection).await?;
+            cluster::standby::upstream::refuse_unfinished(source, &options.selection).await?;
         }
         notes.extend(match subjects::of_source(source, &options.selection).await {
             Ok(schemas) => subjects::compare(&schemas, target).await,

@@ -1,5 +1,8 @@
 //! Adds access control entries and quotas to a target.
 
+pub(super) mod review;
+pub(super) mod revocations;
+
 use std::collections::BTreeMap;
 
 use crc_fast::CrcAlgorithm;

@@ -13,9 +13,10 @@ use ottla_client_sdk::{
 };
 use tokio::time::timeout;
 
-use super::positions::OFFSETS_TOPIC;
-use super::review::security::settings_of;
-use super::{access, durability, settings, upstream};
+use super::access::review::security::settings_of;
+use super::offsets::positions::OFFSETS_TOPIC;
+use super::standby::upstream;
+use super::{access, durability, settings};
 use crate::decisions::Origins;
 use crate::error::Error;
 use crate::model::{Catalog, Security, SourceFacts, Topic};

@@ -4,7 +4,7 @@ use ottla_protocol::generated::alter_copies::DescribedCopy;
 use ottla_protocol::text::counted;
 
 use super::copies::{cuts_of, is_opened};
-use super::opening::Opening;
+use super::standby::opening::Opening;
 use crate::ends::Held;
 use crate::error::Error;
 use crate::model::{Bounds, Topic};

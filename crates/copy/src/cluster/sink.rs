@@ -13,14 +13,14 @@ use ottla_client_sdk::{Client, Error as ClientError, ErrorCode, Quota, Uuid};
 use ottla_protocol::generated::alter_copies::{DescribedCopy, WantedCopy};
 use tokio::sync::mpsc;
 
+use super::access::review::{AclPolicy, exposure};
 use super::brokers::{KnownTopic, Log};
 use super::copies::{self, Action, is_opened};
 use super::durability::{self, ReplicaWatch};
 use super::held::{has_other_records, held, is_outdated, refusal};
-use super::opening::{Fork, Opening};
-use super::pending::PendingOffsets;
-use super::positions::PositionWriter;
-use super::review::{AclPolicy, exposure};
+use super::offsets::pending::PendingOffsets;
+use super::offsets::positions::PositionWriter;
+use super::standby::opening::{Fork, Opening};
 use super::target::{Claim, Target};
 use super::{access, catalog, fetch, settings, source};
 use crate::ends::{Held, Promoted, Sink, Source};

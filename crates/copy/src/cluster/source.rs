@@ -13,7 +13,7 @@ use ottla_client_sdk::{Client, ErrorCode, Uuid};
 
 use self::primary::Described;
 use super::brokers::{Brokers, KnownTopic, Side};
-use super::positions::PositionReader;
+use super::offsets::positions::PositionReader;
 use super::skipping::end_of_damage;
 use super::{catalog, fetch};
 use crate::ends::Source;

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use ottla_client_sdk::Client;
 
 use super::ClusterSink;
-use crate::cluster::review::{AclPolicy, Baseline, Review, exposure, review};
-use crate::cluster::{access, catalog, held, revocations, settings, standing};
+use crate::cluster::access::review::{AclPolicy, Baseline, Review, exposure, review};
+use crate::cluster::access::revocations;
+use crate::cluster::standby::standing;
+use crate::cluster::{access, catalog, held, settings};
 use crate::decisions::KEEP_COPY;
 use crate::error::Error;
 use crate::model::{Catalog, Topic};

@@ -9,7 +9,8 @@ use ottla_client_sdk::{self as sdk, Client, internals};
 use tokio::time::Instant;
 
 use super::{ClusterSource, known};
-use crate::cluster::{catalog, settings, upstream};
+use crate::cluster::standby::upstream;
+use crate::cluster::{catalog, settings};
 use crate::engine::mirror::ends::{Listing, Primary, Sight, Watched};
 use crate::error::Error;
 use crate::model::{Partition, SourceRounds, Topic};

@@ -7,7 +7,7 @@ use ottla_client_sdk::Client;
 use ottla_protocol::copies::{LOSS_ID, LOSS_SUBJECT, Problem, ProblemKind};
 
 use super::standing;
-use super::target::{Described, Target};
+use crate::cluster::target::{Described, Target};
 use crate::decisions::note_of_loss;
 use crate::error::Error;
 

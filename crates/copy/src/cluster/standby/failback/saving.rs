@@ -8,7 +8,7 @@ use ottla_protocol::records::{Batch, BatchHeader, Batches, DecompressLimit, Reco
 
 use crate::cluster::brokers::{Brokers, KnownTopic, Log};
 use crate::cluster::fetch;
-use crate::cluster::opening::Fork;
+use crate::cluster::standby::opening::Fork;
 use crate::error::Error;
 use crate::model::Bounds;
 use crate::outcomes::Outcomes;

@@ -25,11 +25,12 @@ use ottla_tier::Crossing;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::brokers::Log;
-use super::copies::{Action, cuts_of, is_opened};
 use super::opening::{Fork, Opening};
-use super::target::{Described, SETTLING_MAX, Target};
-use super::{access, durability, fetch, schemas, standing};
+use super::standing;
+use crate::cluster::brokers::Log;
+use crate::cluster::copies::{Action, cuts_of, is_opened};
+use crate::cluster::target::{Described, SETTLING_MAX, Target};
+use crate::cluster::{access, durability, fetch, schemas};
 use crate::error::Error;
 use crate::model::{Bounds, Run, Topic, now_ms};
 use crate::options::Selection;

@@ -8,7 +8,7 @@ use ottla_client_sdk::{self as sdk, Client, ClosedTopic};
 use ottla_protocol::copies::{Problem, ProblemKind};
 
 use super::standing;
-use super::target::Target;
+use crate::cluster::target::Target;
 use crate::error::Error;
 use crate::model::{Catalog, SourceRounds};
 use crate::options::Selection;
@@ -33,7 +33,10 @@ async fn read(
     Ok((topics, problems))
 }
 
-pub(super) async fn rounds(client: &Client, selection: &Selection) -> Result<SourceRounds, Error> {
+pub(in crate::cluster) async fn rounds(
+    client: &Client,
+    selection: &Selection,
+) -> Result<SourceRounds, Error> {
     match read(client, selection).await {
         Ok((topics, _)) => Ok(topics.into_iter().map(|it| (it.name, it.round_time_ms)).collect_map()),
         Err(error) if error.is_retriable() => Err(Error::Source(error)),
@@ -75,7 +78,7 @@ pub(crate) async fn refuse_unfinished(client: &Client, selection: &Selection) ->
 }
 
 /// Adds the source's problems to its catalog, and the quotas that its promotion would apply.
-pub(super) async fn extend(
+pub(in crate::cluster) async fn extend(
     catalog: &mut Catalog,
     client: &Client,
     selection: &Selection,

@@ -11,10 +11,10 @@
 //! their open transactions stay open, since the new primary has the markers.
 
 mod baseline;
-pub(super) mod conflicts;
+pub(in crate::cluster) mod conflicts;
 mod relations;
 mod safekeeping;
-pub(super) mod saving;
+pub(in crate::cluster) mod saving;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,12 +30,13 @@ pub(crate) use self::relations::refuse_old_primary;
 use self::relations::{Pair, Relations};
 pub use self::safekeeping::Safekeeping;
 pub use self::saving::{Archive, SavedRecord};
-use super::brokers::{Brokers, KnownTopic, Side};
-use super::copies::Action;
 use super::opening::{Fork, Opening};
-use super::review::{AclPolicy, exposure, review};
-use super::target::{SETTLING_MAX, Target};
-use super::{catalog, durability, settings, standing};
+use super::standing;
+use crate::cluster::access::review::{AclPolicy, exposure, review};
+use crate::cluster::brokers::{Brokers, KnownTopic, Side};
+use crate::cluster::copies::Action;
+use crate::cluster::target::{SETTLING_MAX, Target};
+use crate::cluster::{catalog, durability, settings};
 use crate::engine::tombstones::deletions_remain_since_ms;
 use crate::error::Error;
 use crate::model::{Bounds, Topic};
@@ -115,7 +116,7 @@ pub fn fail_back<'a>(
             siblings.filter_map(|pair| pair.old.source()).map(str::to_owned).collect();
         if !former_ids.is_empty() {
             let is_claimed = |name: &str| pairs.iter().any(|pair| pair.is_sibling && pair.old.name == name);
-            super::waiting::check_claim(old, is_claimed).await?;
+            crate::cluster::offsets::waiting::check_claim(old, is_claimed).await?;
         }
         let mut baseline =
             baseline::read(&Target::new(new), &target, &old_id, &former_ids, selection).await?;

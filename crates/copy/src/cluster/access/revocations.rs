@@ -11,14 +11,14 @@ use ottla_admin::acls::{self, ACLS_PER_REQUEST};
 use ottla_client_sdk::{self as sdk, AclFilter, Admin, Client, ErrorCode, Permission, internals};
 use tokio::time::timeout;
 
-use super::access::{fingerprint, list_acls};
+use crate::cluster::access::{fingerprint, list_acls};
 use crate::error::Error;
 use crate::report::{Lack, Note};
 
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 /// Removes the ACLs with these fingerprints, as far as the source confirms. Returns those that are gone.
-pub(super) async fn remove_acls(
+pub(in crate::cluster) async fn remove_acls(
     source: &Client,
     target: &Client,
     revoked: &BTreeSet<u64>,
@@ -40,7 +40,7 @@ pub(super) async fn remove_acls(
 }
 
 /// Deletes these users, as far as the source confirms. Returns those that are gone.
-pub(super) async fn delete_users(
+pub(in crate::cluster) async fn delete_users(
     source: &Client,
     target: &Client,
     deleted: &BTreeSet<String>,

@@ -7,7 +7,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use ottla_client_sdk::internals::pending_topics;
 use ottla_client_sdk::{self as sdk, Client, ErrorCode};
 
-use super::catalog::REQUESTS_MAX;
+use crate::cluster::catalog::REQUESTS_MAX;
 use crate::error::Error;
 use crate::options::Selection;
 use crate::report::Note;
@@ -18,14 +18,17 @@ const MIRROR_ADVICE: &str =
 
 /// The wait that an unfinished restore or migration has left on the target.
 #[derive(Default)]
-pub(super) struct Waiting {
+pub(in crate::cluster) struct Waiting {
     topics: BTreeSet<String>,
     /// Pairs of a topic and a group that waits for it and has members.
     consumers: BTreeSet<(String, String)>,
 }
 
 impl Waiting {
-    pub(super) async fn read(target: &Client, is_wanted: impl Fn(&str) -> bool) -> Result<Self, Error> {
+    pub(in crate::cluster) async fn read(
+        target: &Client,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<Self, Error> {
         let admin = target.admin();
         let mut topics = BTreeSet::from_iter(pending_topics(&admin, None).await.map_err(Error::Target)?);
         topics.retain(|name| is_wanted(name));
@@ -49,7 +52,7 @@ impl Waiting {
     }
 
     /// Fails if consumers wait for offsets that the run will not store. `will_store` gets a topic and a group.
-    pub(super) fn check_resumption(
+    pub(in crate::cluster) fn check_resumption(
         mut self,
         selection: &Selection,
         will_store: impl Fn(&str, &str) -> bool,
@@ -63,12 +66,12 @@ impl Waiting {
         Ok(note.filter(|_| selection.groups.is_some()))
     }
 
-    pub(super) fn has_consumers(&self, topic: &str) -> bool {
+    pub(in crate::cluster) fn has_consumers(&self, topic: &str) -> bool {
         self.consumers.iter().any(|(awaited, _)| awaited == topic)
     }
 
     /// Explains why a running mirror does not take over the topics that have consumers.
-    pub(super) fn note_of_delay(&self) -> Option<Note> {
+    pub(in crate::cluster) fn note_of_delay(&self) -> Option<Note> {
         Some(Note::new("topics that are not mirrored yet", self.problem()?, MIRROR_ADVICE))
     }
 
@@ -103,7 +106,10 @@ pub(crate) async fn check_mirror(target: &Client, selection: &Selection) -> Resu
 }
 
 /// Fails if consumers wait in the copies that a resync or a failback is about to claim.
-pub(super) async fn check_claim(target: &Client, is_claimed: impl Fn(&str) -> bool) -> Result<(), Error> {
+pub(in crate::cluster) async fn check_claim(
+    target: &Client,
+    is_claimed: impl Fn(&str) -> bool,
+) -> Result<(), Error> {
     Waiting::read(target, is_claimed)
         .await?
         .refuse("stop these consumers until their offsets have been copied")

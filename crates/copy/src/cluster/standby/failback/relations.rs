@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ottla_client_sdk::Client;
 
 use crate::cluster::copies::is_opened;
-use crate::cluster::opening::Opening;
+use crate::cluster::standby::opening::Opening;
 use crate::cluster::target::{Described, Target};
 use crate::decisions::KEEP_COPY;
 use crate::error::Error;

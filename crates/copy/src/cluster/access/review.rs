@@ -2,8 +2,8 @@
 //! users a copy adds and removes. Restores, migrations, mirrors and failbacks all use it. It changes nothing.
 
 mod acls;
-pub(super) mod exposure;
-pub(super) mod security;
+pub(in crate::cluster) mod exposure;
+pub(in crate::cluster) mod security;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -13,11 +13,12 @@ use std::collections::BTreeSet;
 use futures_util::{StreamExt, stream};
 use ottla_client_sdk::{self as sdk, Acl, Admin, Quota, QuotaEntity, Resource, internals};
 
-use super::catalog::{REQUESTS_MAX, describe_brokers};
-use super::copies::is_opened;
-use super::opening::Opening;
-use super::target::{Described, Target};
-use super::{access, standing};
+use crate::cluster::access;
+use crate::cluster::catalog::{REQUESTS_MAX, describe_brokers};
+use crate::cluster::copies::is_opened;
+use crate::cluster::standby::opening::Opening;
+use crate::cluster::standby::standing;
+use crate::cluster::target::{Described, Target};
 use crate::decisions::{Origins, note_of_loss};
 use crate::error::Error;
 use crate::model::{AccessSettings, Catalog};
@@ -26,7 +27,7 @@ use crate::report::Note;
 
 /// Which of the source's ACL changes a run applies to the target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum AclPolicy {
+pub(in crate::cluster) enum AclPolicy {
     /// All, except removals that could lock out the clients of topics whose migration is finished.
     #[default]
     Follow,
@@ -38,13 +39,13 @@ pub(super) enum AclPolicy {
 }
 
 impl AclPolicy {
-    pub(super) fn of(selection: &Selection) -> Self {
+    pub(in crate::cluster) fn of(selection: &Selection) -> Self {
         if selection.syncs_acls { Self::Sync } else { Self::Follow }
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Review {
+pub(in crate::cluster) struct Review {
     /// Whether the source may have lost its data. Nothing is compared then.
     pub suspects_loss: bool,
     /// The source's ACLs that the target should have.
@@ -135,7 +136,7 @@ impl TargetState {
 
 /// What the target of a failback had in common with the new primary before the failover.
 #[derive(Default)]
-pub(super) struct Baseline {
+pub(in crate::cluster) struct Baseline {
     /// The topics that the failback turns into copies.
     pub topics: BTreeSet<String>,
     /// The fingerprints of the ACLs that count as copied from the new primary.
@@ -145,7 +146,7 @@ pub(super) struct Baseline {
 }
 
 /// `baseline` is added to what the target has stored, for a failback that has not begun.
-pub(super) async fn review(
+pub(in crate::cluster) async fn review(
     target: &Target,
     catalog: &Catalog,
     policy: AclPolicy,

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use ottla_client_sdk::{Error as ClientError, ErrorCode, Quota};
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, WantedNote};
 
-use super::copies::{self, Action};
-use super::target::Target;
 use crate::backup::StoredQuota;
+use crate::cluster::copies::{self, Action};
+use crate::cluster::target::Target;
 use crate::decisions::Decisions;
 use crate::error::Error;
 use crate::model::Catalog;
@@ -35,7 +35,7 @@ const LOST: &str = "lost";
 const CONFIRMED: &str = "confirmed";
 
 /// Stores the catalog's quotas, users and replication factors.
-pub(super) async fn keep(target: &Target, catalog: &Catalog) -> Result<Vec<Note>, Error> {
+pub(in crate::cluster) async fn keep(target: &Target, catalog: &Catalog) -> Result<Vec<Note>, Error> {
     let mut notes = Vec::new();
     if catalog.standing.has_quotas {
         let quotas: Vec<StoredQuota> = catalog.quotas.iter().map(StoredQuota::new).collect();
@@ -44,13 +44,13 @@ pub(super) async fn keep(target: &Target, catalog: &Catalog) -> Result<Vec<Note>
     if let Some(users) = &catalog.standing.users {
         notes.extend(write(target, &catalog.cluster_id, USERS, json(users)).await?);
     }
-    let lacking = super::durability::lacking(target.client(), &catalog.topics).await?;
+    let lacking = crate::cluster::durability::lacking(target.client(), &catalog.topics).await?;
     notes.extend(write(target, &catalog.cluster_id, REPLICAS, json(&lacking)).await?);
     Ok(notes)
 }
 
 /// The replication factors of the sources' topics whose copies had fewer replicas when they were last compared.
-pub(super) async fn replicas(
+pub(in crate::cluster) async fn replicas(
     target: &Target,
     sources: BTreeSet<&str>,
 ) -> Result<BTreeMap<String, i16>, Error> {
@@ -62,15 +62,15 @@ pub(super) async fn replicas(
     Ok(all)
 }
 
-pub(super) async fn quotas(target: &Target, source: &str) -> Result<Vec<Quota>, Error> {
+pub(in crate::cluster) async fn quotas(target: &Target, source: &str) -> Result<Vec<Quota>, Error> {
     parse_quotas(&read(target, source, QUOTAS).await?)
 }
 
-pub(super) async fn baseline_quotas(target: &Target, source: &str) -> Result<Vec<Quota>, Error> {
+pub(in crate::cluster) async fn baseline_quotas(target: &Target, source: &str) -> Result<Vec<Quota>, Error> {
     parse_quotas(&read(target, source, BASELINE_QUOTAS).await?)
 }
 
-pub(super) async fn keep_baseline_quotas(
+pub(in crate::cluster) async fn keep_baseline_quotas(
     target: &Target,
     source: &str,
     quotas: &[Quota],
@@ -79,7 +79,11 @@ pub(super) async fn keep_baseline_quotas(
 }
 
 /// Moves the stored quotas of a lost primary to its successor, whose mirror then updates them.
-pub(super) async fn move_quotas(target: &Target, former: &str, source: &str) -> Result<Option<Note>, Error> {
+pub(in crate::cluster) async fn move_quotas(
+    target: &Target,
+    former: &str,
+    source: &str,
+) -> Result<Option<Note>, Error> {
     if read(target, source, QUOTAS).await?.is_empty()
         && let Some(refusal) = write(target, source, QUOTAS, read(target, former, QUOTAS).await?).await?
     {
@@ -102,11 +106,11 @@ fn parse_quotas(note: &[u8]) -> Result<Vec<Quota>, Error> {
 }
 
 /// The fingerprints of the ACLs that the source has been seen to have, and that were not removed here.
-pub(super) async fn acls(target: &Target, source: &str) -> Result<BTreeSet<u64>, Error> {
+pub(in crate::cluster) async fn acls(target: &Target, source: &str) -> Result<BTreeSet<u64>, Error> {
     Ok(decode(&read(target, source, ACLS).await?))
 }
 
-pub(super) async fn keep_acls(
+pub(in crate::cluster) async fn keep_acls(
     target: &Target,
     source: &str,
     acls: &BTreeSet<u64>,
@@ -115,7 +119,7 @@ pub(super) async fn keep_acls(
 }
 
 /// The users that the source had when it was last seen, and the [`shared_users`].
-pub(super) async fn users(target: &Target, source: &str) -> Result<BTreeSet<String>, Error> {
+pub(in crate::cluster) async fn users(target: &Target, source: &str) -> Result<BTreeSet<String>, Error> {
     Ok(read_all(target, source, [USERS, SHARED_USERS])
         .await?
         .iter()
@@ -123,11 +127,14 @@ pub(super) async fn users(target: &Target, source: &str) -> Result<BTreeSet<Stri
         .collect())
 }
 
-pub(super) async fn shared_users(target: &Target, source: &str) -> Result<BTreeSet<String>, Error> {
+pub(in crate::cluster) async fn shared_users(
+    target: &Target,
+    source: &str,
+) -> Result<BTreeSet<String>, Error> {
     Ok(parse_names(&read(target, source, SHARED_USERS).await?))
 }
 
-pub(super) async fn keep_shared_users(
+pub(in crate::cluster) async fn keep_shared_users(
     target: &Target,
     source: &str,
     users: &BTreeSet<String>,
@@ -140,13 +147,13 @@ fn parse_names(note: &[u8]) -> BTreeSet<String> {
     serde_json::from_slice(note).unwrap_or_default()
 }
 
-pub(super) async fn decisions(target: &Target, source: &str) -> Result<Decisions, Error> {
+pub(in crate::cluster) async fn decisions(target: &Target, source: &str) -> Result<Decisions, Error> {
     let [accepted, lost, confirmed] = read_all(target, source, [ACCEPTED, LOST, CONFIRMED]).await?;
     Ok(Decisions { accepted: parse_names(&accepted), lost: decode(&lost), confirmed: decode(&confirmed) })
 }
 
 /// Stores what the operator has accepted and confirmed.
-pub(super) async fn keep_decisions(
+pub(in crate::cluster) async fn keep_decisions(
     target: &Target,
     source: &str,
     decisions: &Decisions,
@@ -155,7 +162,11 @@ pub(super) async fn keep_decisions(
     require(write(target, source, CONFIRMED, encode(&decisions.confirmed)).await?)
 }
 
-pub(super) async fn keep_loss(target: &Target, source: &str, lost: &BTreeSet<u64>) -> Result<(), Error> {
+pub(in crate::cluster) async fn keep_loss(
+    target: &Target,
+    source: &str,
+    lost: &BTreeSet<u64>,
+) -> Result<(), Error> {
     require(write(target, source, LOST, encode(lost)).await?)
 }
 

@@ -7,7 +7,7 @@ use ottla_client_sdk::Client;
 
 use super::{Archive, Step};
 use crate::backup::before_failback;
-use crate::cluster::positions::PositionReader;
+use crate::cluster::offsets::positions::PositionReader;
 use crate::error::Error;
 use crate::model::Topic;
 use crate::options::Selection;

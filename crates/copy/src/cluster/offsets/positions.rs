@@ -26,20 +26,20 @@ const UNSTABLE_MAX: Duration = Duration::from_secs(3);
 const COMMIT_BYTES_MAX: usize = 500_000;
 /// What a position takes there besides its names and metadata, at most.
 const POSITION_BYTES: usize = 100;
-pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub(in crate::cluster) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The number of partitions of each topic that is copied.
 type Copied<'a> = BTreeMap<&'a str, i32>;
 
 #[derive(Default)]
-pub(super) struct PositionReader {
+pub(in crate::cluster) struct PositionReader {
     /// Groups with a transaction that has outlasted the wait. It is not waited for in each round.
     unstable: RefCell<BTreeSet<String>>,
 }
 
 impl PositionReader {
     /// See [`Source::positions`](crate::ends::Source::positions).
-    pub(super) async fn read(
+    pub(in crate::cluster) async fn read(
         &self,
         client: &Client,
         selection: &Selection,
@@ -142,7 +142,7 @@ fn is_copied(copied: &Copied<'_>, topic: &str, partition: i32) -> bool {
 }
 
 /// With `require_stable`, fails with `UnstableOffsetCommit` at once.
-pub(super) async fn committed_positions(
+pub(in crate::cluster) async fn committed_positions(
     client: &Client,
     group: &str,
     copied: &Copied<'_>,
@@ -191,14 +191,14 @@ async fn share_positions(
 }
 
 #[derive(Default)]
-pub(super) struct PositionWriter {
+pub(in crate::cluster) struct PositionWriter {
     /// The start offsets of share groups that this run has stored or found equal, by group.
     share_offsets: RefCell<BTreeMap<String, BTreeMap<TopicPartition, i64>>>,
 }
 
 impl PositionWriter {
     /// See [`Sink::commit`](crate::ends::Sink::commit). Each position comes with whether it replaces one of the target's clients.
-    pub(super) async fn store(
+    pub(in crate::cluster) async fn store(
         &self,
         client: &Client,
         positions: impl Iterator<Item = (&Position, bool)>,

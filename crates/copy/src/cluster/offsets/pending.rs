@@ -13,10 +13,10 @@ use ottla_client_sdk::{Client, Error as ClientError, ErrorCode};
 use ottla_protocol::copies::group_hash;
 use ottla_protocol::generated::alter_copies::DescribedCopy;
 
-use super::catalog::REQUESTS_MAX;
-use super::copies::is_opened;
 use super::positions::{PositionReader, committed_positions};
 use super::waiting::Waiting;
+use crate::cluster::catalog::REQUESTS_MAX;
+use crate::cluster::copies::is_opened;
 use crate::ends::Source;
 use crate::error::Error;
 use crate::model::{Position, Topic};
@@ -27,7 +27,7 @@ use crate::report::{Lack, Note};
 type ByTopic<'a> = BTreeMap<&'a str, Vec<&'a Position>>;
 
 #[derive(Default)]
-pub(super) struct PendingOffsets {
+pub(in crate::cluster) struct PendingOffsets {
     /// The source's offsets when the run began, by topic.
     expected: BTreeMap<String, Vec<Position>>,
     /// Set if the run resumes another one, which may have selected more groups.
@@ -41,7 +41,7 @@ pub(super) struct PendingOffsets {
 impl PendingOffsets {
     /// Fails if consumers on the target wait for offsets that are not among the source's, or if a running source cannot
     /// return all offsets: they could not be added once the topics are open.
-    pub(super) async fn read(
+    pub(in crate::cluster) async fn read(
         source: &dyn Source,
         topics: &[Topic],
         target: &Client,
@@ -67,14 +67,18 @@ impl PendingOffsets {
     }
 
     /// The groups that a claim on this topic has to list.
-    pub(super) fn group_hashes(&self, topic: &str, copy: &DescribedCopy) -> Vec<i32> {
+    pub(in crate::cluster) fn group_hashes(&self, topic: &str, copy: &DescribedCopy) -> Vec<i32> {
         let hashes = self.of_topic(topic, copy).iter().map(|it| group_hash(&it.group));
         hashes.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Names the groups that would not start at their copied offsets. A topic that the target does not have
     /// comes with the default copy. Changes nothing.
-    pub(super) async fn check(&self, client: &Client, topics: &[(&str, DescribedCopy)]) -> Vec<Note> {
+    pub(in crate::cluster) async fn check(
+        &self,
+        client: &Client,
+        topics: &[(&str, DescribedCopy)],
+    ) -> Vec<Note> {
         let mut notes = assigned(client, &self.of_topics(topics, |copy| !copy.has_pending_groups)).await;
         notes.extend(overridden(client, &self.of_topics(topics, |copy| !copy.closed)).await);
         notes.extend(self.note_of_resumption.clone());
@@ -83,7 +87,7 @@ impl PendingOffsets {
 
     /// Names the groups that lack offsets in topics that an earlier run has opened. Brokers accept no copied
     /// offsets there, since consumers may have started without them.
-    pub(super) async fn check_finished(&self, client: &Client, topics: &[&Topic]) -> Vec<Note> {
+    pub(in crate::cluster) async fn check_finished(&self, client: &Client, topics: &[&Topic]) -> Vec<Note> {
         let topics = topics.iter().filter(|it| self.expected.contains_key(&it.name));
         let topics = Vec::from_iter(topics.map(|it| it.outline()));
         if topics.is_empty() {
@@ -109,7 +113,7 @@ impl PendingOffsets {
     }
 
     /// Looks for consumers that started just before the claim. `topics` has the state before the claim.
-    pub(super) async fn after_claim(&self, client: &Client, topics: &[(&str, DescribedCopy)]) {
+    pub(in crate::cluster) async fn after_claim(&self, client: &Client, topics: &[(&str, DescribedCopy)]) {
         let lacking = topics.iter().filter(|(_, copy)| lacks_offsets(copy));
         self.claimed.borrow_mut().extend(lacking.map(|(name, _)| (*name).to_owned()));
         let notes = assigned(client, &self.of_topics(topics, |copy| !copy.has_pending_groups)).await;
@@ -117,7 +121,7 @@ impl PendingOffsets {
     }
 
     /// Names the groups for which the offsets that were just stored are not in effect, or are not enough.
-    pub(super) async fn verify(&self, client: &Client, stored: &[Position]) -> Vec<Note> {
+    pub(in crate::cluster) async fn verify(&self, client: &Client, stored: &[Position]) -> Vec<Note> {
         let claimed = self.claimed.borrow().clone();
         let stored: Vec<&Position> = stored.iter().filter(|it| claimed.contains(&it.topic)).collect();
         let stateful = ask_groups(client, &stored, async |group, _| {

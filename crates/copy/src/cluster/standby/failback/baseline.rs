@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use ottla_client_sdk::Permission;
 
-use crate::cluster::review::Baseline;
+use crate::cluster::access;
+use crate::cluster::access::review::Baseline;
+use crate::cluster::standby::standing;
 use crate::cluster::target::Target;
-use crate::cluster::{access, standing};
 use crate::error::Error;
 use crate::options::Selection;
 use crate::report::Note;

@@ -13,7 +13,7 @@ use crate::model::Cut;
 use crate::outcomes::Begun;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Opening {
+pub(in crate::cluster) struct Opening {
     pub time_ms: i64,
     pub is_promotion: bool,
     /// Only of the partitions that have more than their source's batches, or not all of those, when they are opened.
@@ -22,7 +22,7 @@ pub(super) struct Opening {
 
 /// Where one partition has left its source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Fork {
+pub(in crate::cluster) struct Fork {
     /// What it has of the source.
     pub cut: Cut,
     /// Where that ends. What a promotion appends begins here.
@@ -33,22 +33,22 @@ pub(super) struct Fork {
 
 impl Opening {
     /// `None` for a copy that is under way, and for one that was opened without a note (before `ottla.version` 10).
-    pub(super) fn of(copy: &DescribedCopy) -> Option<Self> {
+    pub(in crate::cluster) fn of(copy: &DescribedCopy) -> Option<Self> {
         // Not the array of a note with cuts, from which serde would read a struct, too.
         serde_json::from_slice(&copy.note).ok().filter(|_| copy.note.starts_with(b"{"))
     }
 
-    pub(super) fn note(&self) -> Bytes {
+    pub(in crate::cluster) fn note(&self) -> Bytes {
         serde_json::to_vec(self).expect("numbers can be encoded").into()
     }
 
     /// `end` is where the partition was opened.
-    pub(super) fn fork(&self, index: i32, end: i64) -> Fork {
+    pub(in crate::cluster) fn fork(&self, index: i32, end: i64) -> Fork {
         self.forks.get(&index).cloned().unwrap_or_else(|| Fork::at(end))
     }
 
     /// The fork of each of so many partitions of an opened copy.
-    pub(super) fn forks_of(copy: &DescribedCopy, partitions: i32) -> Vec<Fork> {
+    pub(in crate::cluster) fn forks_of(copy: &DescribedCopy, partitions: i32) -> Vec<Fork> {
         let opening = Self::of(copy).unwrap_or_default();
         let end = |index: i32| copy.end_offsets.get(index as usize).copied().unwrap_or(0);
         (0..partitions).map(|index| opening.fork(index, end(index))).collect()
@@ -56,17 +56,17 @@ impl Opening {
 }
 
 impl Fork {
-    pub(super) fn at(end: i64) -> Self {
+    pub(in crate::cluster) fn at(end: i64) -> Self {
         Self { cut: Cut { end, ..Cut::default() }, end, aborted: Vec::new() }
     }
 
     /// Below this offset, the copy has kept every batch.
-    pub(super) fn kept_end(&self) -> i64 {
+    pub(in crate::cluster) fn kept_end(&self) -> i64 {
         self.aborted.iter().map(|begun| begun.first_offset).fold(self.cut.end, i64::min)
     }
 
     /// Whether the copy got this batch of its source, and has not aborted it.
-    pub(super) fn has_kept(&self, header: &BatchHeader) -> bool {
+    pub(in crate::cluster) fn has_kept(&self, header: &BatchHeader) -> bool {
         let offset = header.base_offset.0;
         let is_aborted =
             |begun: &Begun| begun.producer_id == header.producer_id.0 && begun.first_offset <= offset;

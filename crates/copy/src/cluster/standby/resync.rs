@@ -6,12 +6,13 @@ use ottla_client_sdk::Client;
 use ottla_protocol::copies::{Problem, ProblemKind};
 use ottla_protocol::generated::alter_copies::WantedCopy;
 
-use super::brokers::{Brokers, Side};
-use super::copies::Action;
 use super::failback::{Archive, conflicts, saving};
 use super::opening::Fork;
-use super::target::{Described, Target};
-use super::{catalog, source, waiting};
+use crate::cluster::brokers::{Brokers, Side};
+use crate::cluster::copies::Action;
+use crate::cluster::offsets::waiting;
+use crate::cluster::target::{Described, Target};
+use crate::cluster::{catalog, source};
 use crate::error::Error;
 use crate::model::{Bounds, Topic};
 
