@@ -59,12 +59,10 @@ pub const PEER_OFFLINE: i64 = -1;
 /// What a heartbeat response says about the other brokers.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerTimes<'a> {
-    /// One for each other registered broker. Empty if the controller's release does not send them.
+    /// One for each other registered broker.
     pub system_ms: &'a [i64],
     /// The [`GuardedTime::confirmed_ms`] of a peer, or 0.
     pub confirmed_ms: i64,
-    /// Whether all peers delay deletion if this broker's clock is behind. Those of release 0.1.3 do not.
-    pub delay_deletion: bool,
 }
 
 /// What one broker knows about its system clock. Points in time are those of the boot clock.
@@ -170,7 +168,7 @@ impl ClockGuard {
         });
         let keeps_majority_time = (self.state, self.source) == (State::Accepted, Source::Majority);
         let earlier_majority = offset(&peers.confirmed_ms).filter(|_| self.has_peers && !keeps_majority_time);
-        let earlier_majority_outvotes = peer_count >= 2 || !peers.delay_deletion;
+        let earlier_majority_outvotes = peer_count >= 2;
         if let Some(offset_ms) = majority.or(earlier_majority) {
             self.follow_majority(offset_ms, majority.is_some() || earlier_majority_outvotes, boot_ms);
         } else {

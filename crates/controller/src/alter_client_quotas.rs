@@ -3,9 +3,7 @@
 use ottla_cluster::error_text::error_text;
 use ottla_cluster::image::MetadataRecord;
 use ottla_cluster::limits::QUOTAS_BYTES_MAX;
-use ottla_cluster::quotas::{
-    CONNECTION_RATE_KEY, Entity, QuotaKind, check_quotas_level, quota_bytes, quota_record,
-};
+use ottla_cluster::quotas::{CONNECTION_RATE_KEY, Entity, QuotaKind, quota_bytes, quota_record};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntryData, ResponseEntityData,
@@ -30,8 +28,7 @@ impl Controller<'_> {
         let (mut records, mut entries) = (Vec::new(), Vec::with_capacity(request.entries.len()));
         let mut budget = RequestBudget::default();
         for entry in &request.entries {
-            let planned = check_quotas_level(&self.image).and_then(|()| {
-                let entity = Entity::of_entry(entry).map_err(invalid)?;
+            let planned = Entity::of_entry(entry).map_err(invalid).and_then(|entity| {
                 if twice.contains(&entity) {
                     return Err(invalid("The request names this entity more than once.".to_owned()));
                 }

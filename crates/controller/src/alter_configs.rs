@@ -5,10 +5,8 @@ use std::collections::BTreeSet;
 use ottla_cluster::config::keys::{broker, topic};
 use ottla_cluster::config::{
     ConfigMap, EMPTY_CONFIG, KeyDef, Layers, SEALED, Scope, TopicConfig, Type, broker_key,
-    concerns_listeners, group_key, group_keys, is_protected, known_at_level, listener_key, protections,
-    topic_key,
+    concerns_listeners, group_key, is_protected, listener_key, protections, topic_key,
 };
-use ottla_cluster::features::OTTLA_FEATURE;
 use ottla_cluster::image::{HAD_USERS, MetadataRecord, Resource};
 use ottla_cluster::limits::CONFIG_VALUE_BYTES_MAX;
 use ottla_protocol::generated::ErrorCode;
@@ -21,6 +19,7 @@ use ottla_protocol::generated::incremental_alter_configs::{
 use ottla_protocol::generated::records::ConfigRecord;
 use ottla_protocol::wire::Str;
 
+use super::conditions::check_cordoned_dirs;
 use super::quota::{RequestBudget, settings_growth};
 use super::{Controller, Outcome, Refusal, code_and_message, named_twice};
 
@@ -181,25 +180,16 @@ impl Controller<'_> {
         let more = settings_growth(name, before, &after)?;
         let mut switch = None;
         if let Resource::Topic(topic) = &resource {
-            after = TopicConfig::storable(after, self.image.feature(OTTLA_FEATURE))
-                .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
+            TopicConfig::validate(&after).map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
             self.check_topic_policy(topic, before, &after)?;
             let image = self.image.topic_by_name(topic).expect("only a topic that exists is alterable");
             self.check_settings_quota(topic, image.owner.as_deref(), more)?;
             switch = self.switch_tier(image, &after)?;
         }
         if let Resource::Broker(_) | Resource::Brokers = &resource {
-            // A broker of an earlier release would ignore another negative value, and delete records after the default time.
-            if let Some(value) = after.get_mut(broker::LOG_RETENTION_MS.name)
-                && value.trim().parse::<i64>().is_ok_and(|ms| ms < -1)
-            {
-                "-1".clone_into(value);
-            }
             self.check_default_policy(&resource, before, &after)?;
         }
         if let Resource::Group(_) = &resource {
-            after = known_at_level(after, group_keys(), self.image.feature(OTTLA_FEATURE))
-                .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
             self.topic_layers(&after)
                 .validate_group(before)
                 .map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
@@ -276,12 +266,12 @@ impl Controller<'_> {
         let value = key.stored(&value);
         key.validate(&value).map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
         if name == broker::CORDONED_LOG_DIRS.name {
-            self.check_cordoned_dirs(&items(&value))?;
+            check_cordoned_dirs(&items(&value))?;
         }
         if let Some(missing) = protections::missing(name, &value) {
             return Err((ErrorCode::InvalidConfig, format!("{name} would have no effect: {missing}")));
         }
-        // A broker of an older version does not seal the value, and it would be stored in plain text.
+        // A value that has not passed through its broker would be stored in plain text.
         if key.sensitive && !value.starts_with(SEALED) {
             let text = format!("{name} is a secret that its broker has not encrypted");
             return Err((ErrorCode::InvalidConfig, text));

@@ -5,9 +5,6 @@ mod upkeep;
 
 use bytes::Bytes;
 use ottla_cluster::copy_action::CopyAction;
-use ottla_cluster::features::{
-    COPY_STATUS_LEVEL, OTTLA_FEATURE, PENDING_GROUPS_LEVEL, STANDBY_LEVEL, check_copies_level,
-};
 use ottla_cluster::image::{
     CopyRound, CopyStage, MetadataRecord, Resource, TopicCopy, TopicImage, copy_bytes,
 };
@@ -57,15 +54,6 @@ impl Controller<'_> {
     ) -> Result<Outcome<AlterCopiesResponse>, Refusal> {
         let action = CopyAction::from_code(request.action)
             .ok_or_else(|| invalid(format!("Unknown action {}.", request.action)))?;
-        let is_upkeep = request.action >= CopyAction::Report as i8;
-        let level = if is_upkeep { COPY_STATUS_LEVEL } else { STANDBY_LEVEL };
-        if request.action >= CopyAction::Round as i8 && self.image.feature(OTTLA_FEATURE) < level {
-            let text = format!(
-                "A standby needs {OTTLA_FEATURE} {level}: upgrade all nodes, then run `ottla cluster upgrade`."
-            );
-            return Err((ErrorCode::UnsupportedVersion, text));
-        }
-        check_copies_level(&self.image)?;
         if request.topics.len() > COPIES_PER_REQUEST_MAX {
             return Err(too_large());
         }
@@ -79,19 +67,15 @@ impl Controller<'_> {
         }
         let (records, budget) = (Vec::new(), RequestBudget::default());
         let mut changes = Changes { records, budget, partitions_left: PARTITIONS_PER_REQUEST_MAX };
-        if is_upkeep {
+        if request.action >= CopyAction::Report as i8 {
             self.keep_up(action, &request.topics, &mut changes, context)?;
             return Ok(Outcome { records: changes.records, response });
         }
-        let has_status = self.image.feature(OTTLA_FEATURE) >= COPY_STATUS_LEVEL;
         for wanted in &request.topics {
             let topic = self.copied_topic(wanted.topic_id)?;
             let old = topic.copy.as_deref().cloned().unwrap_or_default();
-            let mut new = changed(topic, &old, action, wanted, has_status)?;
-            if action == CopyAction::Open && !self.has_standby_level() {
-                new.note = Bytes::new();
-            }
-            if action == CopyAction::Claim && self.image.feature(OTTLA_FEATURE) >= PENDING_GROUPS_LEVEL {
+            let mut new = changed(topic, &old, action, wanted)?;
+            if action == CopyAction::Claim {
                 new.pending_groups.clone_from(&wanted.pending_groups);
                 new.pending_groups.sort_unstable();
             }
@@ -100,17 +84,11 @@ impl Controller<'_> {
                 _ => wanted.topic_id,
             };
             self.change_copy(topic_id, &new, &mut changes)?;
-            if has_status {
-                self.change_status(topic_id, action, wanted, &mut changes)?;
-            }
+            self.change_status(topic_id, action, wanted, &mut changes)?;
             response.topics.push(described(self.copied_topic(topic_id)?, new));
         }
         response.shared_notes = self.describe_notes(&request.shared_notes);
         Ok(Outcome { records: changes.records, response })
-    }
-
-    fn has_standby_level(&self) -> bool {
-        self.image.feature(OTTLA_FEATURE) >= STANDBY_LEVEL
     }
 
     fn copied_topic(&self, id: Uuid) -> Result<&TopicImage, Refusal> {
@@ -210,7 +188,6 @@ fn changed(
     old: &TopicCopy,
     action: CopyAction,
     wanted: &WantedCopy,
-    may_replace_copies: bool,
 ) -> Result<TopicCopy, Refusal> {
     use CopyAction::{Claim, Describe, Note, Open, Reclaim, Release, Replace, Seal};
     use CopyStage::{Copying, Opened, Released, Sealed};
@@ -245,8 +222,7 @@ fn changed(
         (Released | Opened | Sealed, Seal, _) => {
             Ok(TopicCopy { epoch: next_epoch(name, old)?, stage: Sealed, ..old.clone() })
         }
-        (Sealed, Reclaim | Replace, true) => restarted(topic, old, wanted),
-        (Copying, Replace, true) if may_replace_copies => restarted(topic, old, wanted),
+        (Sealed, Reclaim | Replace, true) | (Copying, Replace, true) => restarted(topic, old, wanted),
         (Copying, Reclaim, true) if old.is_failback && old.origin == *wanted.origin => Ok(old.clone()),
         // A second standby continues its copy from the standby that was promoted.
         (Copying, Reclaim, true) if wanted.holder != 0 && wanted.holder == topic.copy_status.holder => {

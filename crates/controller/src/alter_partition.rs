@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataRecord, PartitionImage};
 use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::topic_name::INTERNAL_TOPICS;
@@ -124,7 +123,7 @@ impl Controller<'_> {
         members.sort_unstable();
         let distinct = members.windows(2).all(|pair| pair[0] != pair[1]);
         let assigned = members.iter().all(|id| partition.replicas.contains(&BrokerId(*id)));
-        let may_yield = members.len() == 1 && self.image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL;
+        let may_yield = members.len() == 1;
         if !distinct || !assigned || !(members.contains(&id.0) || may_yield) {
             return Err(ErrorCode::InvalidRequest);
         }

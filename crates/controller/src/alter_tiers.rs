@@ -3,7 +3,6 @@
 
 use std::cmp::Ordering;
 
-use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataRecord, PartitionImage, PartitionTier, Uploaded, retired_tier_record};
 use ottla_cluster::limits::TIER_CHANGES_PER_REQUEST_MAX;
 use ottla_cluster::planted::{Bug, planted};
@@ -60,9 +59,6 @@ impl Controller<'_> {
     fn next_bucket_owner(&self, request: &AlterTiersRequest) -> Result<Option<MetadataRecord>, ErrorCode> {
         if request.owner.is_empty() {
             return Ok(None);
-        }
-        if self.image.feature(OTTLA_FEATURE) < BUCKET_OWNER_LEVEL {
-            return Err(ErrorCode::UnsupportedVersion);
         }
         let next =
             BucketOwnerRecord::decode(request.owner.clone(), 0).map_err(|_| ErrorCode::InvalidRequest)?;

@@ -1,7 +1,6 @@
 //! Records the conditions of brokers. `reactions` decides who is degraded, and `partition_change` what follows for each partition.
 
 use ottla_cluster::config::keys::broker::CORDONED_LOG_DIRS;
-use ottla_cluster::features::{BROKER_CONDITIONS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{ALL_LOG_DIRS, BrokerCondition, MetadataRecord, PartitionImage};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{BrokerId, Uuid};
@@ -22,26 +21,11 @@ impl Controller<'_> {
     /// A broker reports which of its log directories are cordoned (KIP-1066).
     pub(super) fn directories_cordoned(&mut self, id: BrokerId, cordoned: &[Uuid]) -> Vec<MetadataRecord> {
         let online = self.image.broker(id).map_or(&[][..], |broker| &broker.log_dirs);
-        let are_all =
-            self.has_conditions() && !online.is_empty() && online.iter().all(|dir| cordoned.contains(dir));
+        let are_all = !online.is_empty() && online.iter().all(|dir| cordoned.contains(dir));
         match self.change_condition(id, |condition| condition.are_all_dirs_cordoned = are_all) {
             Some(record) => std::iter::once(record).chain(self.apply_conditions()).collect(),
             None => Vec::new(),
         }
-    }
-
-    /// Checks a new value of `cordoned.log.dirs`. The broker has checked the paths.
-    pub(super) fn check_cordoned_dirs(&self, dirs: &[&str]) -> Result<(), Refusal> {
-        let why = if !dirs.is_empty() && !self.has_conditions() {
-            format!(
-                "needs {OTTLA_FEATURE} {BROKER_CONDITIONS_LEVEL}: upgrade all nodes, then run `ottla cluster upgrade`"
-            )
-        } else if dirs.len() > 1 && dirs.contains(&ALL_LOG_DIRS) {
-            format!("must not have other entries beside {ALL_LOG_DIRS}")
-        } else {
-            return Ok(());
-        };
-        Err((ErrorCode::InvalidConfig, format!("{CORDONED_LOG_DIRS} {why}.")))
     }
 
     /// Updates leaders and ISRs to the present conditions of the brokers. The returned records are applied already.
@@ -57,10 +41,6 @@ impl Controller<'_> {
         self.change_partitions(concerns, |_| ())
     }
 
-    fn has_conditions(&self) -> bool {
-        self.image.feature(OTTLA_FEATURE) >= BROKER_CONDITIONS_LEVEL
-    }
-
     /// The applied record; `None` if nothing changes.
     pub(super) fn change_condition(
         &mut self,
@@ -74,4 +54,13 @@ impl Controller<'_> {
         self.apply_records(std::slice::from_ref(&record));
         Some(record)
     }
+}
+
+/// Checks a new value of `cordoned.log.dirs`. The broker has checked the paths.
+pub(super) fn check_cordoned_dirs(dirs: &[&str]) -> Result<(), Refusal> {
+    if dirs.len() > 1 && dirs.contains(&ALL_LOG_DIRS) {
+        let text = format!("{CORDONED_LOG_DIRS} must not have other entries beside {ALL_LOG_DIRS}.");
+        return Err((ErrorCode::InvalidConfig, text));
+    }
+    Ok(())
 }

@@ -1,11 +1,9 @@
 //! CreateAcls: adds access control entries.
 
-use core::net::IpAddr;
 use ottla_cluster::acl::{
     Acl, AclRule, CLUSTER_NAME, Hosts, Operation, PatternType, Permission, Principal, ResourcePattern,
-    ResourceType, WILDCARD,
+    ResourceType,
 };
-use ottla_cluster::features::ACL_NETWORKS_FEATURE;
 use ottla_cluster::image::acl_record;
 use ottla_cluster::limits::ACL_BYTES_MAX;
 use std::collections::BTreeSet;
@@ -29,16 +27,7 @@ impl Controller<'_> {
     ) -> Outcome<CreateAclsResponse> {
         let (mut records, mut results) = (Vec::new(), Vec::with_capacity(request.creations.len()));
         let (mut made, mut budget): (BTreeSet<Acl>, _) = (BTreeSet::new(), RequestBudget::default());
-        let older = self.image.brokers().find(|broker| !broker.features.contains_key(ACL_NETWORKS_FEATURE));
-        let older = older.map(|broker| broker.id);
         let mut add = |acl: Acl| -> Result<(), Refusal> {
-            if let Some(id) = older.filter(|_| !is_known_to_all_releases(&acl.rule.host)) {
-                let text = format!(
-                    "Broker {id} is too old to enforce an entry with the host '{}'. Upgrade it first, or unregister it if it is gone.",
-                    printable(&acl.rule.host)
-                );
-                return Err((ErrorCode::UnsupportedVersion, text));
-            }
             if !self.image.acls().contains(&acl) && !made.contains(&acl) {
                 records.extend(budget.charge(vec![acl_record(self.new_acl_id(context), acl.clone())])?);
                 made.insert(acl);
@@ -67,11 +56,6 @@ impl Controller<'_> {
             }
         }
     }
-}
-
-/// Whether brokers without [`ACL_NETWORKS_FEATURE`] match this host, too.
-fn is_known_to_all_releases(host: &str) -> bool {
-    host == WILDCARD || host.parse().is_ok_and(|address: IpAddr| address == address.to_canonical())
 }
 
 /// Reads the entry to create, and copies the names that it borrows.

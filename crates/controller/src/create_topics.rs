@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ottla_cluster::config::{ConfigMap, DescribeOptions, EMPTY_CONFIG, Layers, TopicConfig, topic_key};
-use ottla_cluster::features::{KAFKA_HASH_LEVEL, OTTLA_FEATURE, SAFE_DEFAULTS_LEVEL};
+use ottla_cluster::features::{OTTLA_FEATURE, SAFE_DEFAULTS_LEVEL};
 use ottla_cluster::image::{DEFAULT_REPLICAS, MetadataRecord, Resource};
 use ottla_cluster::limits::{CONFIG_VALUE_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX};
 use ottla_cluster::topic_name::{
@@ -99,7 +99,7 @@ impl Controller<'_> {
         context: &mut Context<'_>,
     ) -> Result<PlannedTopic, Refusal> {
         self.check_name(&topic.name)?;
-        let configs = topic_configs(topic, self.image.feature(OTTLA_FEATURE))?;
+        let configs = topic_configs(topic)?;
         let is_tiered = self.check_new_tier(&topic.name, &configs)?;
         // Before the limit of a request, so that `ottla apply` can validate the partitions of a whole plan.
         self.check_partitions_quota(&topic.name, owner, usize::try_from(topic.num_partitions).unwrap_or(0))?;
@@ -117,8 +117,7 @@ impl Controller<'_> {
         let id = new_topic_id(&self.image, context.entropy);
         let mut records: Vec<MetadataRecord> = Vec::with_capacity(1 + configs.len() + replicas.len());
         let (name, owner) = (topic.name.detached(), owner.map(Str::from));
-        let hashed_as_kafka =
-            name.as_str() == OFFSETS_TOPIC && self.image.feature(OTTLA_FEATURE) >= KAFKA_HASH_LEVEL;
+        let hashed_as_kafka = name.as_str() == OFFSETS_TOPIC;
         let factor = replicas.first().map_or(0, Vec::len);
         let gains_replicas = topic.assignments.is_empty()
             && self.chosen_replication_factor(topic).is_none()
@@ -255,7 +254,7 @@ impl Controller<'_> {
     }
 }
 
-fn topic_configs(topic: &CreatableTopic, level: i16) -> Result<ConfigMap, Refusal> {
+fn topic_configs(topic: &CreatableTopic) -> Result<ConfigMap, Refusal> {
     let mut configs = ConfigMap::new();
     for config in &topic.configs {
         let invalid = |text: String| (ErrorCode::InvalidConfig, text);
@@ -268,7 +267,8 @@ fn topic_configs(topic: &CreatableTopic, level: i16) -> Result<ConfigMap, Refusa
         let value = topic_key(&config.name).map_or_else(|| value.to_owned(), |key| key.stored(value));
         configs.insert(config.name.as_str().to_owned(), value);
     }
-    TopicConfig::storable(configs, level).map_err(|error| (ErrorCode::InvalidConfig, error.0))
+    TopicConfig::validate(&configs).map_err(|error| (ErrorCode::InvalidConfig, error.0))?;
+    Ok(configs)
 }
 
 fn too_many() -> Refusal {

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use ottla_cluster::config::keys::{broker, topic};
 use ottla_cluster::config::{Durability, Key, Value};
-use ottla_cluster::features::{
-    DISK_CHECKS_LEVEL, ELIGIBLE_LEADERS_LEVEL, MIN_INSYNC_ONE_FEATURE, OTTLA_FEATURE,
-};
+use ottla_cluster::features::MIN_INSYNC_ONE_FEATURE;
 use ottla_cluster::image::{MetadataRecord, MinInsync, PartitionImage, Resource, TopicImage};
 use ottla_cluster::limits::ELECTIONS_PER_REBALANCE_MAX;
 use ottla_cluster::planted::{Bug, planted};
@@ -64,7 +62,7 @@ impl Controller<'_> {
     /// is emptied, unless the partition has no leader and waits for one of them.
     ///
     /// Where a topic has become durable, what was acknowledged from memory may never reach a replica's disk. That is noted with its
-    /// brokers. Below the feature level for that, the list of eligible replicas is emptied instead.
+    /// brokers.
     pub(super) fn elect_after_config_change(
         &mut self,
         records: &[MetadataRecord],
@@ -78,23 +76,16 @@ impl Controller<'_> {
         } else {
             Vec::new()
         };
-        let mut durable: BTreeSet<Uuid> = BTreeSet::new();
         if sets(topic::OTTLA_DURABILITY.name) {
             let is_new = |name: &str| {
                 before.requirements_of(name).is_in_memory && !self.requirements_of(name).is_in_memory
             };
-            durable.extend(self.image.topics().filter(|topic| is_new(&topic.name)).map(|topic| topic.id));
+            let durable =
+                self.image.topics().filter(|topic| is_new(&topic.name)).map(|topic| topic.id).collect();
+            changes.extend(self.note_formerly_replicated(&durable));
         }
-        if self.image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
-            changes.extend(self.note_formerly_replicated(&std::mem::take(&mut durable)));
-        }
-        if !durable.is_empty() || sets(topic::MIN_INSYNC_REPLICAS.name) {
-            let edit = |change: &mut PartitionChange<'_>| {
-                if durable.contains(&change.topic_id()) {
-                    change.mark_eligible_suspect();
-                }
-            };
-            changes.extend(self.change_partitions(|partition| !partition.eligible.is_empty(), edit));
+        if sets(topic::MIN_INSYNC_REPLICAS.name) {
+            changes.extend(self.change_partitions(|partition| !partition.eligible.is_empty(), |_| ()));
         }
         if sets(topic::MIN_INSYNC_REPLICAS.name) || sets(broker::CORDONED_LOG_DIRS.name) {
             changes.extend(self.apply_conditions());
@@ -172,9 +163,6 @@ impl Controller<'_> {
 
     /// What a topic requires of its replicas. Brokers keep internal topics durable, whatever their settings say.
     fn requirements_of(&self, topic: &str) -> TopicRequirements {
-        if self.image.feature(OTTLA_FEATURE) < ELIGIBLE_LEADERS_LEVEL {
-            return TopicRequirements { min_insync: MinInsync::Fixed(0), is_in_memory: false };
-        }
         let is_in_memory = self.topic_value(topic, topic::OTTLA_DURABILITY) == Durability::Replicated
             && !INTERNAL_TOPICS.contains(&topic);
         TopicRequirements { min_insync: self.min_insync(topic), is_in_memory }

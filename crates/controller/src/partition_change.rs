@@ -22,7 +22,6 @@
 
 mod handover;
 
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, HANDOVER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{BrokerImage, LOST_DIRECTORY, MetadataImage, MinInsync, PartitionImage};
 use ottla_cluster::limits::DEGRADED_ISR_MIN;
 use ottla_cluster::planted::{Bug, planted};
@@ -32,6 +31,7 @@ use ottla_protocol::ids::{BrokerId, Uuid};
 use super::placement::{directory, is_active};
 use super::reactions::routes::{LeaderRank, Routes};
 use super::reassignment::Reassignment;
+pub(crate) use handover::Incumbent;
 
 /// The leader of a partition that has none.
 pub(super) const NO_LEADER: BrokerId = BrokerId(-1);
@@ -41,7 +41,7 @@ const NO_LEADER_CHANGE: i32 = -2;
 /// What a topic requires of its replicas.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicRequirements {
-    /// `min.insync.replicas`: while fewer are in sync, others may be eligible. 0 where no replica ever is.
+    /// `min.insync.replicas`: while fewer are in sync, others may be eligible.
     pub(super) min_insync: MinInsync,
     /// Whether a broker that stops uncleanly may lose acknowledged records (`ottla.durability=replicated`).
     pub(super) is_in_memory: bool,
@@ -127,10 +127,6 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    pub(super) fn topic_id(&self) -> Uuid {
-        self.record.topic_id
-    }
-
     /// The partition before the change.
     pub(super) fn partition(&self) -> &'a PartitionImage {
         self.partition
@@ -166,14 +162,10 @@ impl<'a> PartitionChange<'a> {
         self.lost.push(id);
     }
 
-    /// Marks all eligible replicas as suspect.
-    pub(super) fn mark_eligible_suspect(&mut self) {
-        self.suspects.extend(&self.partition.eligible);
-    }
-
     /// Whether the process with this registration may lose acknowledged records if it stops uncleanly.
     pub(super) fn is_in_memory(&self, broker: Option<&BrokerImage>) -> bool {
-        let was_in_memory = broker.is_some_and(|it| it.formerly_replicated_topics.contains(&self.topic_id()));
+        let was_in_memory =
+            broker.is_some_and(|it| it.formerly_replicated_topics.contains(&self.record.topic_id));
         (self.requirements.is_in_memory || was_in_memory) && !planted(Bug::ForgetfulReplicaEligible)
     }
 
@@ -340,8 +332,7 @@ impl<'a> PartitionChange<'a> {
     /// the leader, would have been removed for its lag.
     fn slow_replicas(&self) -> impl Iterator<Item = BrokerId> {
         let would_lag = |id: BrokerId| {
-            self.image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL
-                && self.routes().is_cut_off(id, self.leader)
+            self.routes().is_cut_off(id, self.leader)
                 && !self.routes().is_kept_out(id, self.leader, &self.isr)
         };
         let replicas = self.replicas.iter().map(|(id, _)| *id);
@@ -453,7 +444,7 @@ impl<'a> PartitionChange<'a> {
         // A suspect that already leads has been counted when it became the last replica.
         let is_news = !self.suspects.is_empty() || !old.eligible.is_empty();
         let is_loss = elected.unclean || (self.requirements.is_in_memory && is_last_suspect && is_news);
-        if is_loss && self.image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL {
+        if is_loss {
             let epoch = old.leader_epoch.0 + i32::from(self.record.leader != NO_LEADER_CHANGE);
             let first = epoch + i32::from(elected.leader == NO_LEADER);
             if first > old.loss_epoch.0 {
@@ -534,23 +525,17 @@ impl<'a> PartitionChange<'a> {
             return clean(self.partition.leader);
         }
         let replicas = || self.replicas.iter().map(|(id, _)| *id);
-        let ranking = self.ranking();
-        let rank = |id: BrokerId| self.may_lead(id).then(|| ranking(id));
-        let best = self.isr.iter().copied().filter_map(rank).min();
-        let is_candidate = |id: BrokerId| best.is_some() && rank(id) == best;
-        let stays = |id: BrokerId| (id != NO_LEADER && is_candidate(id)).then_some(id);
-        let preferred = || replicas().next().filter(|id| is_candidate(*id));
-        let in_sync = match self.election {
-            Election::Preferred => preferred().or_else(|| stays(self.partition.leader)),
-            Election::Next => {
-                let from_leader = replicas().skip_while(|id| *id != self.partition.leader);
-                from_leader.skip(1).chain(replicas()).find(|id| is_candidate(*id))
-            }
-            Election::Successor(id) => Some(id).filter(|id| self.may_lead(*id)),
-            Election::Clean | Election::Unclean | Election::Forced => stays(self.partition.leader),
+        let leader = self.partition.leader;
+        let favourites: Vec<BrokerId> = match self.election {
+            Election::Successor(id) if self.may_lead(id) => return clean(id),
+            Election::Successor(_) => Vec::new(),
+            Election::Preferred => replicas().take(1).chain([leader]).collect(),
+            Election::Next => replicas().skip_while(|id| *id != leader).skip(1).collect(),
+            Election::Clean | Election::Unclean | Election::Forced => vec![leader],
         };
-        let in_sync = in_sync.or_else(|| replicas().find(|id| is_candidate(*id)));
-        if let Some(leader) = in_sync.or_else(|| self.eligible().into_iter().find(|id| self.can_lead(*id))) {
+        let in_sync = favourites.into_iter().chain(replicas()).filter(|id| self.may_lead(*id));
+        let eligible = || self.eligible().into_iter().find(|id| self.can_lead(*id));
+        if let Some(leader) = clean_leader(in_sync, self.ranking(), eligible) {
             return clean(leader);
         }
         let unclean = match self.election {
@@ -595,6 +580,15 @@ impl<'a> PartitionChange<'a> {
 struct ElectionResult {
     leader: BrokerId,
     unclean: bool,
+}
+
+/// The winner of a clean election: the first of the replicas `in_sync` that has the best rank, or else an eligible one.
+pub(super) fn clean_leader(
+    in_sync: impl Iterator<Item = BrokerId>,
+    rank: impl Fn(BrokerId) -> LeaderRank,
+    eligible: impl FnOnce() -> Option<BrokerId>,
+) -> Option<BrokerId> {
+    in_sync.min_by_key(|id| rank(*id)).or_else(eligible)
 }
 
 /// Whether a broker has a directory online.

@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_cluster::config::EMPTY_CONFIG;
 use ottla_cluster::config::keys::broker::{MIN_INSYNC_REPLICAS, OTTLA_SLOW_BROKER_DETECTION_ENABLE};
-use ottla_cluster::features::{BROKER_CONDITIONS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::ids::BrokerId;
@@ -73,7 +72,7 @@ impl Reactions {
         now_ms: i64,
     ) {
         self.readmitted.remove(&BrokerId(request.broker_id));
-        let has_symptom = self.evidence.handle_heartbeat(image, request, now_ms);
+        let has_symptom = self.evidence.handle_heartbeat(request, now_ms);
         let is_degraded = image.degradation(BrokerId(request.broker_id)).is_some();
         if has_symptom || is_degraded || request.want_shut_down || self.hysteresis.is_waiting() {
             self.react_at(now_ms + GATHER_MS);
@@ -98,7 +97,7 @@ impl SoftState {
         let id = BrokerId(heartbeat.broker_id);
         let is_registered = image.broker(id).is_some_and(|it| it.epoch == heartbeat.broker_epoch);
         if is_registered && at_ms > self.silent_since_ms(id) {
-            self.reactions.evidence.handle_contact(image, heartbeat, coordinator, at_ms);
+            self.reactions.evidence.handle_contact(heartbeat, coordinator, at_ms);
             self.reactions.react_at(at_ms + GATHER_MS);
             self.forgive_reset(id);
         }
@@ -128,8 +127,7 @@ impl Controller<'_> {
             &mut soft_state.reactions;
         *due_ms = None;
         evidence.forget_old(&self.image, now_ms);
-        let detects_slow = self.image.feature(OTTLA_FEATURE) >= BROKER_CONDITIONS_LEVEL
-            && self.topic_layers(&EMPTY_CONFIG).get(OTTLA_SLOW_BROKER_DETECTION_ENABLE);
+        let detects_slow = self.topic_layers(&EMPTY_CONFIG).get(OTTLA_SLOW_BROKER_DETECTION_ENABLE);
         let slow = if detects_slow { evidence.slow_brokers(&self.image) } else { BTreeMap::new() };
         let facts = Facts {
             broken_links: evidence.broken_links(&self.image, &searching),

@@ -5,7 +5,6 @@
 //! An epoch is recorded only after it is on disk, and for each directory separately. So neither a crash nor a directory that was full,
 //! offline or not configured for a while causes a false alarm. A directory without a stored or a recorded epoch is never stale.
 
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{BrokerImage, FULL_DIRECTORY, MetadataRecord};
 use ottla_protocol::generated::broker_registration::DirectoryEpoch;
 use ottla_protocol::generated::records::BrokerRegistrationChangeRecord;
@@ -55,7 +54,7 @@ impl Controller<'_> {
             broker.log_dirs.contains(dir) && broker.directory_epochs.get(dir) != Some(&broker.epoch)
         };
         let current_log_dirs: Vec<Uuid> = current.iter().copied().filter(is_new).collect();
-        if current_log_dirs.is_empty() || self.image.feature(OTTLA_FEATURE) < DISK_CHECKS_LEVEL {
+        if current_log_dirs.is_empty() {
             return Vec::new();
         }
         let records =

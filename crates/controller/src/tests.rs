@@ -8,6 +8,9 @@ use ottla_cluster::limits::ELECTIONS_PER_REBALANCE_MAX;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::allocate_producer_ids::AllocateProducerIdsRequest;
 use ottla_protocol::generated::alter_configs;
+use ottla_protocol::generated::alter_partition::{
+    AlterPartitionRequest, RequestPartitionData, RequestTopicData,
+};
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
 use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, Feature, Listener};
 use ottla_protocol::generated::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -30,6 +33,8 @@ struct Script {
     settings: Settings,
     draws: u64,
     validate_only: bool,
+    /// Whether a leader that is asked to hand over names its first successor at once.
+    leaders_answer: bool,
     text: String,
 }
 
@@ -38,8 +43,15 @@ impl Script {
         let fixed = fixed.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let (image, replayed) = (MetadataImage::default(), MetadataImage::default());
         let settings = Settings::new("c".to_owned(), fixed);
-        let mut script =
-            Self { image, replayed, settings, draws: 0, validate_only: false, text: String::new() };
+        let mut script = Self {
+            image,
+            replayed,
+            settings,
+            draws: 0,
+            validate_only: false,
+            leaders_answer: true,
+            text: String::new(),
+        };
         let level =
             FeatureLevelRecord { name: "f".into(), feature_level: 2, ..FeatureLevelRecord::default() };
         script.commit(vec![level.into()]);
@@ -76,6 +88,42 @@ impl Script {
     }
 
     fn decide<R>(&mut self, decide: impl FnOnce(&mut Controller<'_>, &mut Context<'_>) -> Outcome<R>) -> R {
+        let response = self.decide_only(decide);
+        if self.leaders_answer {
+            self.answer_handovers();
+        }
+        response
+    }
+
+    fn answer_handovers(&mut self) {
+        let image = self.image.clone();
+        for topic in image.topics() {
+            for (partition_index, partition) in topic.partitions() {
+                let Some(successor) = partition.handover.successors.first() else { continue };
+                let answer = RequestPartitionData {
+                    partition_index,
+                    leader_epoch: partition.leader_epoch.0,
+                    partition_epoch: partition.partition_epoch,
+                    next_leader: successor.0,
+                    ..Default::default()
+                };
+                let topic =
+                    RequestTopicData { topic_id: topic.id, partitions: vec![answer], ..Default::default() };
+                let request = AlterPartitionRequest {
+                    broker_id: partition.leader.0,
+                    broker_epoch: image.broker(partition.leader).unwrap().epoch,
+                    topics: vec![topic],
+                    ..Default::default()
+                };
+                self.decide_only(|controller, _| controller.alter_partition(&request));
+            }
+        }
+    }
+
+    fn decide_only<R>(
+        &mut self,
+        decide: impl FnOnce(&mut Controller<'_>, &mut Context<'_>) -> Outcome<R>,
+    ) -> R {
         let mut draws = self.draws;
         let mut entropy = || {
             draws += 1;

@@ -1,6 +1,5 @@
 //! UnregisterBroker: removes a broker that will not come back.
 
-use ottla_cluster::features::{HANDOVER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataRecord, PartitionImage};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::records::UnregisterBrokerRecord;
@@ -31,9 +30,7 @@ impl Controller<'_> {
             );
         };
         let needs_handover = |it: &PartitionImage| it.leader == id && it.isr.len() + it.eligible.len() > 1;
-        if self.image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL
-            && self.image.topics().any(|topic| topic.partitions.iter().any(|it| needs_handover(it)))
-        {
+        if self.image.topics().any(|topic| topic.partitions.iter().any(|it| needs_handover(it))) {
             return refused(
                 ErrorCode::InvalidRequest,
                 format!("Broker {id} is running and leads partitions. Stop it first."),

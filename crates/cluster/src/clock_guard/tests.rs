@@ -30,14 +30,13 @@ struct Node {
     rebooted_at_ms: i64,
     error_ms: i64,
     peer_count: usize,
-    peers_delay_deletion: bool,
 }
 
 impl Node {
     fn started(error_ms: i64, peer_count: usize) -> Self {
         let clocks = SystemClocks { wall_ms: BOOTED_MS + error_ms, boot_ms: 0 };
         let guard = ClockGuard::new(clocks, peer_count, SKEW_MS_MAX);
-        Self { guard, elapsed_ms: 0, rebooted_at_ms: 0, error_ms, peer_count, peers_delay_deletion: true }
+        Self { guard, elapsed_ms: 0, rebooted_at_ms: 0, error_ms, peer_count }
     }
 
     /// A node whose clock was confirmed, and has then jumped.
@@ -84,8 +83,7 @@ impl Node {
         let times: Vec<_> = times.collect();
         let confirmed = peers.iter().position(|peer| matches!(peer, Peer::Confirmed));
         let confirmed_ms = confirmed.map_or(0, |index| times[index]);
-        let delay_deletion = self.peers_delay_deletion;
-        self.guard.compare(self.clocks(), PeerTimes { system_ms: &times, confirmed_ms, delay_deletion });
+        self.guard.compare(self.clocks(), PeerTimes { system_ms: &times, confirmed_ms });
     }
 
     fn compare_for(&mut self, duration_ms: i64, peers: &[Peer]) {
@@ -383,13 +381,9 @@ fn retention_continues_beside_releases_that_send_no_times() {
 #[test]
 fn the_time_of_an_earlier_majority_outvotes_a_clock_unless_there_are_only_two_brokers() {
     let (two, three) = (&[Peer::Confirmed][..], &[Peer::Confirmed, Peer::Offline][..]);
-    // A single peer of release 0.1.3 would delete what a clock that is behind has written.
-    for (peers, peers_delay_deletion, outvotes) in
-        [(three, true, true), (two, true, false), (two, false, true)]
-    {
+    for (peers, outvotes) in [(three, true), (two, false)] {
         for error_ms in [YEAR, -YEAR] {
-            for node in [Node::started(error_ms, peers.len()), Node::jumped(error_ms, peers.len())] {
-                let mut node = Node { peers_delay_deletion, ..node };
+            for mut node in [Node::started(error_ms, peers.len()), Node::jumped(error_ms, peers.len())] {
                 node.compare_for(2 * GRACE_MS, peers);
                 assert_eq!(node.state(), (if outvotes { 0 } else { error_ms }, NOTHING));
                 let time = node.read();

@@ -172,8 +172,6 @@ pub struct KeyDef {
     pub is_read_at_start: bool,
     /// Whether it is a throttle, which Kafka's tools set as part of other operations.
     pub is_throttle: bool,
-    /// For a topic or group key: the level of `ottla.version` from which all nodes honour it.
-    pub level: i16,
     /// For a topic or group key: the broker keys that provide its default. The first one that is set counts.
     pub synonyms: &'static [Synonym],
     /// For a group key: the broker key with its lowest value.
@@ -203,7 +201,6 @@ impl KeyDef {
             sensitive: false,
             is_read_at_start: false,
             is_throttle: false,
-            level: 0,
             synonyms: &[],
             min: None,
             max: None,
@@ -266,12 +263,6 @@ impl KeyDef {
     /// Marks the key as a throttle.
     pub(super) const fn throttle(mut self) -> Self {
         self.is_throttle = true;
-        self
-    }
-
-    /// Notes the level of `ottla.version` that the key needs.
-    pub(super) const fn since(mut self, level: i16) -> Self {
-        self.level = level;
         self
     }
 

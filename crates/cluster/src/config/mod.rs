@@ -6,8 +6,7 @@
 //!
 //! 1. Declare a constant in `crates/cluster/src/config/keys`, in the order of the names, with its Rust type,
 //!    default, scope, allowed values and description. Validation and DescribeConfigs follow from that. A
-//!    topic or group key takes its default from a broker key with `KeyDef::overriding`, and names the level
-//!    that it needs with `since`.
+//!    topic or group key takes its default from a broker key with `KeyDef::overriding`.
 //! 2. Read it with `Reader::get` at the start, or with `Layers::get` if it can change at run time. For
 //!    example, `layers.get(broker::LOG_CLEANER_BACKOFF_MS)` is a `Duration`. A new Rust type implements
 //!    `config::Value`.
@@ -41,8 +40,6 @@ pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{CleanupPolicy, CompressionType, TopicConfig};
 pub use value::{Check, ConfigError};
 
-use crate::features::OTTLA_FEATURE;
-
 /// Whether the values that are set on a topic protect it from deletion. No broker key provides a default.
 #[must_use]
 pub fn is_protected(set: &ConfigMap) -> bool {
@@ -52,25 +49,6 @@ pub fn is_protected(set: &ConfigMap) -> bool {
 /// Whether the key is among the values, as `true`.
 pub fn is_set(set: &ConfigMap, key: Key<bool>) -> bool {
     key.value_in(set) == Some(true)
-}
-
-/// Refuses values for those `keys` that some node may not know at this `level` of `ottla.version`. Their defaults, which tools send back
-/// with every change, are left out: an older controller would refuse to alter a topic that has them.
-pub fn known_at_level(
-    mut set: ConfigMap,
-    keys: impl Iterator<Item = &'static KeyDef>,
-    level: i16,
-) -> Result<ConfigMap, ConfigError> {
-    for key in keys.filter(|key| key.level > level) {
-        let is_default = |value: &str| key.default.is_some_and(|it| it.eq_ignore_ascii_case(value));
-        if set.remove(key.name).is_some_and(|value| !is_default(&value)) {
-            return Err(ConfigError(format!(
-                "{} needs {OTTLA_FEATURE} {}: upgrade all nodes, then run `ottla cluster upgrade`.",
-                key.name, key.level
-            )));
-        }
-    }
-    Ok(set)
 }
 
 /// The topic key of that name.

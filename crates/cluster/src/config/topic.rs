@@ -5,7 +5,7 @@ use super::keys::topic;
 use super::resolve::{ConfigMap, Layers};
 use super::schema_validation::SchemaValidation;
 use super::value::{ConfigError, parse_list};
-use super::{Type, is_set, known_at_level, topic_key, topic_keys};
+use super::{Type, is_set, topic_key};
 use crate::replica::Durability;
 use crate::tiering::TierSettings;
 
@@ -153,7 +153,7 @@ impl TopicConfig {
         }
     }
 
-    /// Checks the effective values of a tiered topic, as Kafka does. Other topics may have any, as they could in earlier releases.
+    /// Checks the effective values of a tiered topic, as Kafka does. Other topics may have any.
     pub fn validate_tiered(layers: &Layers<'_>) -> Result<(), ConfigError> {
         if layers.get(topic::CLEANUP_POLICY).compact {
             let text = "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy being an empty list.";
@@ -183,12 +183,6 @@ impl TopicConfig {
             return Err(ConfigError(text));
         }
         Ok(())
-    }
-
-    /// The valid values to store in a cluster at this `level` of `ottla.version`.
-    pub fn storable(set: ConfigMap, level: i16) -> Result<ConfigMap, ConfigError> {
-        Self::validate(&set)?;
-        known_at_level(set, topic_keys(), level)
     }
 
     /// Checks the values that a client wants to set on a topic, first each key, then their combination.

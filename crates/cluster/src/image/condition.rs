@@ -9,7 +9,6 @@ use ottla_protocol::ids::BrokerId;
 
 use super::{ApplyError, BrokerImage, MetadataImage, MetadataRecord, Resource};
 use crate::config::keys::broker::CORDONED_LOG_DIRS;
-use crate::features::{BROKER_CONDITIONS_LEVEL, OTTLA_FEATURE};
 use crate::links::Link;
 
 /// The entry of `cordoned.log.dirs` that stands for all log directories.
@@ -22,8 +21,7 @@ pub struct BrokerCondition {
     pub are_all_dirs_cordoned: bool,
     /// `None` unless it is degraded.
     pub degradation: Option<Degradation>,
-    /// The broken links of a degraded broker. Below [`HANDOVER_LEVEL`](crate::features::HANDOVER_LEVEL) this is empty, and only the
-    /// cause names one of them.
+    /// The broken links of a degraded broker. Empty in records of feature level 12, where only the cause names one of them.
     pub broken_links: BTreeSet<Link>,
 }
 
@@ -233,7 +231,7 @@ impl MetadataImage {
     pub fn is_cordoned(&self, id: BrokerId) -> bool {
         match self.config(&Resource::Broker(id)).get(CORDONED_LOG_DIRS.name).map(String::as_str) {
             Some("") => false,
-            Some(ALL_LOG_DIRS) => self.feature(OTTLA_FEATURE) >= BROKER_CONDITIONS_LEVEL,
+            Some(ALL_LOG_DIRS) => true,
             _ => self.broker(id).is_some_and(|broker| broker.condition.are_all_dirs_cordoned),
         }
     }

@@ -148,8 +148,8 @@ pub struct TopicImage {
     /// Whose share of all partitions the topic counts towards: the user who created it, or the client's address without a login. `None`
     /// for topics that brokers create for themselves.
     pub owner: Option<Arc<str>>,
-    /// For `__consumer_offsets`: whether groups live in the partitions where Kafka puts them, as they do if it was created at
-    /// [`KAFKA_HASH_LEVEL`](crate::features::KAFKA_HASH_LEVEL) or above.
+    /// For `__consumer_offsets`: whether groups live in the partitions where Kafka puts them. False if the topic was created below
+    /// feature level 3.
     pub hashed_as_kafka: bool,
     /// True if the topic was created with the default replication factor on fewer than [`DEFAULT_REPLICAS`] brokers, and no client has
     /// reduced its replicas since. The controller adds replicas to such a topic as brokers join.

@@ -6,13 +6,11 @@ mod entity;
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
-use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::records::ClientQuotaRecord;
 use ottla_protocol::generated::records::metadata::EntityData;
 use ottla_protocol::wire::Str;
 
-use crate::features::{OTTLA_FEATURE, QUOTAS_LEVEL};
-use crate::image::{MetadataImage, MetadataRecord};
+use crate::image::MetadataRecord;
 
 pub use describe::describe_client_quotas;
 pub use entity::Entity;
@@ -177,18 +175,4 @@ pub fn quota_record(entity: &Entity<'_>, key: &'static str, value: Option<f64>) 
         ..ClientQuotaRecord::default()
     };
     record.into()
-}
-
-/// Checks whether the cluster may have quotas.
-///
-/// # Errors
-/// The error for clients, as long as a node may be too old for their records.
-pub fn check_quotas_level(image: &MetadataImage) -> Result<(), (ErrorCode, String)> {
-    if image.feature(OTTLA_FEATURE) >= QUOTAS_LEVEL {
-        return Ok(());
-    }
-    let text = format!(
-        "Client quotas need {OTTLA_FEATURE} {QUOTAS_LEVEL}: upgrade all nodes, then run `ottla cluster upgrade`."
-    );
-    Err((ErrorCode::UnsupportedVersion, text))
 }

@@ -130,9 +130,8 @@ pub struct Leadership {
     /// Eligible leader replicas (KIP-966): they may lead next although they are not in sync. There are some only while the ISR is smaller
     /// than the controller's `min.insync.replicas`.
     pub eligible: Vec<BrokerId>,
-    /// A follower may object to a truncation if its last record has at least this epoch: see [`PartitionImage::loss_epoch`]. `None` while
-    /// the cluster's feature level does not let a leader yield.
-    pub yields_from: Option<LeaderEpoch>,
+    /// A follower may object to a truncation if its last record has at least this epoch: see [`PartitionImage::loss_epoch`].
+    pub yields_from: LeaderEpoch,
     /// The controller's request to hand over.
     pub handover: Handover,
 }
@@ -153,7 +152,7 @@ impl Leadership {
             kept_out: partition.replicas.iter().copied().filter(is_kept_out).collect(),
             returning: partition.returning.clone(),
             eligible: partition.eligible.clone(),
-            yields_from: None,
+            yields_from: partition.loss_epoch,
             handover: partition.handover.clone(),
         };
         if planted(Bug::CommitsAloneWhenDegraded)

@@ -13,7 +13,7 @@ fn leadership(isr: &[i32], min_insync_replicas: usize) -> Leadership {
         kept_out: Vec::new(),
         returning: Vec::new(),
         eligible: Vec::new(),
-        yields_from: None,
+        yields_from: LeaderEpoch(i32::MAX),
         guards_acks_one: false,
         handover: Default::default(),
     }

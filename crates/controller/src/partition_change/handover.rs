@@ -2,12 +2,12 @@
 //! `acks=1`. It stays the leader, and the change lists its possible successors. The leader then names one of them in
 //! AlterPartition, or declines (`cluster::replica::leader::handover`).
 
-use ottla_cluster::features::{HANDOVER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{FULL_DIRECTORY, Handover};
 use ottla_protocol::generated::records::PartitionChangeRecord;
 use ottla_protocol::ids::BrokerId;
 
 use super::{Election, NO_LEADER, PartitionChange, has_directory, numbers};
+use crate::reactions::routes::LeaderRank;
 
 impl PartitionChange<'_> {
     /// Applies the leader's answer: one of its successors, or itself if it declines.
@@ -57,8 +57,7 @@ impl PartitionChange<'_> {
     pub(crate) fn can_hand_over(&self) -> bool {
         let leader = self.partition.leader;
         let directory = self.directory(leader);
-        self.image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL
-            && !matches!(self.election, Election::Next | Election::Successor(_))
+        !matches!(self.election, Election::Next | Election::Successor(_))
             && self.image.broker(leader).is_some_and(|it| !it.fenced)
             && self.is_replica(leader)
             && (directory == FULL_DIRECTORY || has_directory(self.image, leader, directory))
@@ -78,18 +77,44 @@ impl PartitionChange<'_> {
     /// The request to a leader that is kept for now. `wanted` is the same change with a new leader.
     fn handover_towards(&self, wanted: &Self) -> Handover {
         let leader = self.partition.leader;
-        let rank = self.ranking();
-        let must_leave = !self.can_lead(leader);
-        let is_better = |id: BrokerId| must_leave || !wanted.is_replica(leader) || rank(id) < rank(leader);
         let eligible = if self.isr.contains(&wanted.leader) { Vec::new() } else { self.eligible() };
-        let replicas = wanted.replicas.iter().map(|(id, _)| *id).filter(|id| *id != leader);
+        let replicas = wanted.replicas.iter().map(|(id, _)| *id);
         let electable =
             replicas.filter(|id| self.may_lead(*id) || (eligible.contains(id) && self.can_lead(*id)));
+        let incumbent = Incumbent {
+            id: leader,
+            must_leave: !self.can_lead(leader),
+            is_removed: !wanted.is_replica(leader),
+        };
+        incumbent.handover(electable, Some(wanted.leader), self.ranking())
+    }
+}
+
+/// A leader that is alive.
+pub(crate) struct Incumbent {
+    pub(crate) id: BrokerId,
+    /// It may not lead any more, for example because its broker is about to stop.
+    pub(crate) must_leave: bool,
+    /// A reassignment removes its replica.
+    pub(crate) is_removed: bool,
+}
+
+impl Incumbent {
+    /// The request to hand over: the `electable` replicas that would be better leaders, by rank. The `favourite` is listed first, even
+    /// if it is no better.
+    pub(crate) fn handover(
+        &self,
+        electable: impl Iterator<Item = BrokerId>,
+        favourite: Option<BrokerId>,
+        rank: impl Fn(BrokerId) -> LeaderRank,
+    ) -> Handover {
+        let own = rank(self.id);
+        let is_better = |id: BrokerId| self.must_leave || self.is_removed || rank(id) < own;
         let mut successors: Vec<BrokerId> =
-            electable.filter(|id| *id == wanted.leader || is_better(*id)).collect();
-        successors.sort_by_key(|id| (*id != wanted.leader, rank(*id)));
+            electable.filter(|id| *id != self.id && (Some(*id) == favourite || is_better(*id))).collect();
+        successors.sort_by_key(|id| (Some(*id) != favourite, rank(*id)));
         // Losing records is only worth it for a successor that can commit.
-        let is_blocked = rank(leader).cannot_commit && successors.iter().any(|id| !rank(*id).cannot_commit);
-        Handover { is_required: !successors.is_empty() && (must_leave || is_blocked), successors }
+        let is_blocked = own.cannot_commit && successors.iter().any(|id| !rank(*id).cannot_commit);
+        Handover { is_required: !successors.is_empty() && (self.must_leave || is_blocked), successors }
     }
 }

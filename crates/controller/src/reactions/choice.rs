@@ -18,7 +18,7 @@ use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_cluster::features::{COORDINATOR_FEATURE, HANDOVER_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::features::COORDINATOR_FEATURE;
 use ottla_cluster::image::{
     BrokerCondition, Degradation, DegradationCause, LatencyKind, MetadataImage, MinInsync, PartitionImage,
     Slowness,
@@ -28,7 +28,7 @@ use ottla_cluster::links::Link;
 use ottla_protocol::ids::BrokerId;
 
 use super::routes::Routes;
-use crate::partition_change::has_directory;
+use crate::partition_change::{Incumbent, clean_leader, has_directory};
 use crate::placement::is_active;
 
 /// Of more layouts than this, an even sample is judged, so that the choice stays quick in a large cluster.
@@ -131,7 +131,6 @@ struct Model<'a> {
     layouts: Vec<(Layout, usize)>,
     /// The brokers that are running and not about to stop.
     running: BTreeSet<BrokerId>,
-    knows_single_links: bool,
 }
 
 /// The state of the cluster after one reaction.
@@ -249,7 +248,6 @@ impl<'a> Model<'a> {
             facts,
             layouts: counts.into_iter().step_by(step).collect(),
             running: running.map(|it| it.id).collect(),
-            knows_single_links: image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL,
         }
     }
 
@@ -278,14 +276,8 @@ impl<'a> Model<'a> {
     fn best(&self, disconnected: &BTreeSet<BrokerId>) -> (Score, Choice) {
         let has_broken_link =
             |id: &BrokerId| self.facts.broken_links.iter().any(|it| it.peer_of(*id).is_some());
-        let mut options = vec![BTreeSet::new()];
-        if self.knows_single_links {
-            options.push(disconnected.iter().filter(|id| !has_broken_link(id)).copied().collect());
-            options.push(disconnected.clone());
-        } else if 2 * disconnected.len() >= self.running.len() {
-            // Coordinators of earlier releases do not report the broken links of such brokers.
-            options.push(disconnected.iter().filter(|id| is_active(self.image, **id)).copied().collect());
-        }
+        let unaffected = disconnected.iter().filter(|id| !has_broken_link(id)).copied().collect();
+        let mut options = vec![BTreeSet::new(), unaffected, disconnected.clone()];
         options.dedup();
         self.best_of(options, disconnected)
     }
@@ -374,14 +366,10 @@ impl<'a> Model<'a> {
         let links = degraded.get(&id).cloned().unwrap_or_default();
         let slowness = Slowness { kind: LatencyKind::Sync, latency_us: 0, peer_latency_us: 0 };
         let slow = self.facts.slow.contains(&id).then_some(DegradationCause::Slow(slowness));
-        let cause = if self.knows_single_links {
-            slow.or(cause_of(id, &links))
-        } else {
-            cause_of(id, &links).or(slow)
-        };
+        let cause = slow.or(cause_of(id, &links));
         BrokerCondition {
             degradation: cause.map(|cause| Degradation { since_ms: 0, cause, recovery_ms: 0, isr_min: 0 }),
-            broken_links: if self.knows_single_links { links } else { BTreeSet::new() },
+            broken_links: links,
             ..BrokerCondition::default()
         }
     }
@@ -399,7 +387,8 @@ impl<'a> Model<'a> {
             let routes = Routes { online: online.collect(), min_isr: layout.min_isr };
             let Some((leader, members)) = self.settle(layout, candidate, &routes) else { continue };
             self.add_outcome(&mut score, *count, candidate, &routes, leader, &members);
-            let preferred = elect(&routes, &members, layout.replicas[0]);
+            let rank = |id: BrokerId| routes.rank(id, &members, false);
+            let preferred = clean_leader(members.iter().copied(), rank, || None);
             let preferred = preferred.filter(|_| !candidate.disconnected.contains(&leader)).unwrap_or(leader);
             preferred_outcomes.push((*count, routes, preferred, members));
         }
@@ -443,24 +432,28 @@ impl<'a> Model<'a> {
         let recorded =
             routes.online.iter().filter_map(|(id, _)| Some((*id, &self.image.broker(*id)?.condition)));
         let recorded = Routes { online: recorded.collect(), min_isr: routes.min_isr };
-        let order =
-            |id: &BrokerId| (*id != layout.leader, absent.contains(id), recorded.rank(*id, &members, false));
         let is_electable =
             |id: &BrokerId, absent: &[BrokerId]| !absent.contains(id) || layout.eligible.contains(id);
-        let mut leader = members.iter().copied().filter(|id| is_electable(id, &absent)).min_by_key(order)?;
+        let mut leader = if members.contains(&layout.leader) {
+            layout.leader
+        } else {
+            let rank = |id: BrokerId| recorded.rank(id, &members, false);
+            let in_sync = members.iter().copied().filter(|id| !absent.contains(id));
+            let eligible = members.iter().copied().filter(|id| layout.eligible.contains(id));
+            clean_leader(in_sync, rank, || eligible.min_by_key(|id| rank(*id)))?
+        };
         for _ in &layout.replicas {
             let is_connected = !candidate.disconnected.contains(&leader);
-            let can_take_over =
-                |id: &BrokerId| !self.knows_single_links || (is_connected && self.follows(*id, leader));
+            let can_take_over = |id: &BrokerId| is_connected && self.follows(*id, leader);
             self.join(candidate, routes, leader, &mut members);
             absent.retain(|id| !can_take_over(id));
-            let rank = |id: &BrokerId| routes.rank(*id, &members, false);
-            let better =
-                || members.iter().copied().filter(|id| is_electable(id, &absent) && rank(id) < rank(&leader));
-            let required = || {
-                better().min_by_key(rank).filter(|id| rank(&leader).cannot_commit && !rank(id).cannot_commit)
-            };
-            let Some(next) = better().filter(can_take_over).min_by_key(rank).or_else(required) else { break };
+            let electable = members.iter().copied().filter(|id| is_electable(id, &absent));
+            let incumbent = Incumbent { id: leader, must_leave: false, is_removed: false };
+            let handover = incumbent.handover(electable, None, |id| routes.rank(id, &members, false));
+            // The leader names the first successor that gets its records. A required handover happens even if there is none.
+            let named = handover.successors.iter().copied().find(can_take_over);
+            let forced = handover.successors.first().copied().filter(|_| handover.is_required);
+            let Some(next) = named.or(forced) else { break };
             leader = next;
         }
         if candidate.disconnected.contains(&leader) {
@@ -495,9 +488,4 @@ impl<'a> Model<'a> {
         }
         score.replicas_in_sync += count * in_sync;
     }
-}
-
-/// The best leader among `members`; `incumbent` wins a tie.
-fn elect(routes: &Routes<'_>, members: &[BrokerId], incumbent: BrokerId) -> Option<BrokerId> {
-    members.iter().copied().min_by_key(|id| (routes.rank(*id, members, false), *id != incumbent))
 }

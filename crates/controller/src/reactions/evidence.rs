@@ -20,7 +20,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ottla_cluster::features::{BROKEN_LINKS_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{BrokerImage, LatencyKind, MetadataImage, PartitionImage, Slowness};
 use ottla_cluster::limits::TIMED_PEERS_MAX;
 use ottla_cluster::links::Link;
@@ -89,13 +88,8 @@ impl Evidence {
     }
 
     /// Returns whether the heartbeat shows a possible fault.
-    pub(super) fn handle_heartbeat(
-        &mut self,
-        image: &MetadataImage,
-        request: &BrokerHeartbeatRequest,
-        now_ms: i64,
-    ) -> bool {
-        let report = self.note(image, request, now_ms);
+    pub(super) fn handle_heartbeat(&mut self, request: &BrokerHeartbeatRequest, now_ms: i64) -> bool {
+        let report = self.note(request, now_ms);
         (report.wall_ms, report.min_isr) = (request.time_ms, request.min_insync_replicas);
         report.contacts_ms.clear();
         report.sync_us >= SLOW.sync_us
@@ -104,17 +98,11 @@ impl Evidence {
     }
 
     /// A heartbeat has reached another coordinator instead of the controller.
-    pub(super) fn handle_contact(
-        &mut self,
-        image: &MetadataImage,
-        request: &BrokerHeartbeatRequest,
-        coordinator: i32,
-        at_ms: i64,
-    ) {
-        self.note(image, request, at_ms).contacts_ms.insert(coordinator, at_ms);
+    pub(super) fn handle_contact(&mut self, request: &BrokerHeartbeatRequest, coordinator: i32, at_ms: i64) {
+        self.note(request, at_ms).contacts_ms.insert(coordinator, at_ms);
     }
 
-    fn note(&mut self, image: &MetadataImage, request: &BrokerHeartbeatRequest, at_ms: i64) -> &mut Report {
+    fn note(&mut self, request: &BrokerHeartbeatRequest, at_ms: i64) -> &mut Report {
         let first = || Report { received_ms: at_ms, ..Report::default() };
         let report = self.reports.entry(BrokerId(request.broker_id)).or_insert_with(first);
         if at_ms < report.received_ms {
@@ -124,9 +112,7 @@ impl Evidence {
             report.heard_ms.push_back(at_ms);
             report.heard_ms.drain(..report.heard_ms.len().saturating_sub(HEARD_MAX));
         }
-        let routes_around_links =
-            image.feature(OTTLA_FEATURE) >= BROKEN_LINKS_LEVEL && !planted(Bug::BrokenLinksIgnored);
-        let unreached = request.unreached_brokers.iter().filter(|_| routes_around_links);
+        let unreached = request.unreached_brokers.iter().filter(|_| !planted(Bug::BrokenLinksIgnored));
         report.unreached_ms =
             unreached.map(|it| (BrokerId(it.broker_id), it.duration_ms.clamp(0, RELAPSE_MS))).collect();
         let round_trips = request.round_trips.iter().take(TIMED_PEERS_MAX);

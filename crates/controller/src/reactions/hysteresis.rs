@@ -9,10 +9,9 @@
 //!
 //! The recovery time doubles whenever a broker is degraded again within an hour, up to 16 minutes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::discriminant;
 
-use ottla_cluster::features::{HANDOVER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{
     BrokerCondition, BrokerImage, Degradation, DegradationCause, MetadataImage, Slowness,
 };
@@ -115,12 +114,8 @@ impl Hysteresis {
             let (since_ms, recovery_ms) =
                 present.degradation.map_or((wall_ms, recovery_ms), |it| (it.since_ms, it.recovery_ms));
             let isr_min = evidence.min_isr_above(wanted.own_min_isr);
-            let mut target = wanted.condition(image, broker, |cause| Degradation {
-                since_ms,
-                cause,
-                recovery_ms,
-                isr_min,
-            });
+            let mut target =
+                wanted.condition(broker, |cause| Degradation { since_ms, cause, recovery_ms, isr_min });
 
             let (old, new) = (present.degradation.map(|it| it.cause), target.degradation.map(|it| it.cause));
             let has_new_link = !target.broken_links.is_subset(&present.broken_links);
@@ -169,19 +164,17 @@ impl Wanted<'_> {
     /// The condition that a broker would have without any delay.
     fn condition(
         &self,
-        image: &MetadataImage,
         broker: &BrokerImage,
         degradation: impl Fn(DegradationCause) -> Degradation,
     ) -> BrokerCondition {
         let links = self.links.get(&broker.id).cloned().unwrap_or_default();
         let (link, slow) =
             (cause_of(broker.id, &links), self.slow.get(&broker.id).map(|it| DegradationCause::Slow(*it)));
-        let knows_single_links = image.feature(OTTLA_FEATURE) >= HANDOVER_LEVEL;
-        // The cause can name the slowness if the links are listed. A new link must not wait until the slowness is certain.
-        let names_slowness = knows_single_links && broker.condition.degradation.is_some();
+        // A new broken link must not wait until the slowness is certain, so it is the first cause.
+        let names_slowness = broker.condition.degradation.is_some();
         BrokerCondition {
             degradation: if names_slowness { slow.or(link) } else { link.or(slow) }.map(degradation),
-            broken_links: if knows_single_links { links } else { BTreeSet::new() },
+            broken_links: links,
             ..broker.condition.clone()
         }
     }

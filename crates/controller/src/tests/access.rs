@@ -1,7 +1,6 @@
 //! Access control entries and passwords.
 
 use ottla_cluster::acl::describe_acls;
-use ottla_cluster::features::ACL_NETWORKS_FEATURE;
 use ottla_cluster::limits::{ACLS_COMPARED_MAX, ACLS_DELETED_MAX};
 use ottla_protocol::generated::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -240,18 +239,10 @@ fn hosts_that_would_match_nobody_are_refused() {
 }
 
 #[test]
-fn an_entry_is_refused_while_a_broker_would_not_enforce_it() {
+fn an_entry_may_name_an_address_in_any_spelling_or_a_network() {
     let mut script = Script::with_brokers(1, &[]);
-    let entries = || ["*", "10.0.0.1", "0::1", "10.0.0.0/8", "::ffff:10.0.0.1"].map(from).to_vec();
-    script.allow(entries());
-    assert_eq!(script.text.matches("UNSUPPORTED_VERSION: Broker 1 is too old").count(), 2, "{}", script.text);
-    assert_eq!(script.image().acls().len(), 3);
-    let mut script = Script::new(&[]);
-    let mut upgraded = registration(1, -1);
-    upgraded.features.push(Feature { name: ACL_NETWORKS_FEATURE.into(), ..Feature::default() });
-    script.register_as(&upgraded);
-    script.allow(entries());
-    assert_eq!((script.image().brokers().count(), script.image().acls().len()), (1, 5), "{}", script.text);
+    script.allow(["*", "10.0.0.1", "0::1", "10.0.0.0/8", "::ffff:10.0.0.1"].map(from).to_vec());
+    assert_eq!(script.image().acls().len(), 5, "{}", script.text);
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::features::QUOTAS_LEVEL;
 use ottla_cluster::limits::{QUOTA_NAME_BYTES_MAX, QUOTAS_BYTES_MAX};
 use ottla_cluster::quotas::{ConnectionRates, QuotaKind, describe_client_quotas};
 use ottla_protocol::generated::alter_client_quotas::{
@@ -36,13 +35,6 @@ fn pairs(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
 fn request(entries: &[&str], validate_only: bool) -> AlterClientQuotasRequest {
     let entries = entries.iter().map(|text| entry(text)).collect();
     AlterClientQuotasRequest { entries, validate_only, ..Default::default() }
-}
-
-fn at_level(feature_level: i16) -> Script {
-    let mut script = Script::new(&[]);
-    let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
-    script.commit(vec![level.into()]);
-    script
 }
 
 impl Script {
@@ -97,7 +89,7 @@ impl Script {
 
 #[test]
 fn quotas_are_set_changed_and_removed_and_a_snapshot_has_them() {
-    let mut s = at_level(QUOTAS_LEVEL);
+    let mut s = Script::new(&[]);
     let empty = s.image.clone();
     let all = [
         "client-id user=alice | consumer_byte_rate=2000 request_percentage=0.5",
@@ -128,16 +120,10 @@ fn quotas_are_set_changed_and_removed_and_a_snapshot_has_them() {
 
 #[test]
 fn entities_and_keys_are_told_in_the_order_of_kafka() {
-    let mut s = at_level(QUOTAS_LEVEL);
+    let mut s = Script::new(&[]);
     s.set_quotas(&["user=a client-id=b | producer_byte_rate=1 request_percentage=2 consumer_byte_rate=3"]);
     let told = "client-id=b user=a | consumer_byte_rate=3 request_percentage=2 producer_byte_rate=1";
     assert_eq!(s.all_quotas(), [told]);
-}
-
-#[test]
-fn quotas_need_their_level() {
-    let told = at_level(QUOTAS_LEVEL - 1).alter_quotas(&["user | producer_byte_rate=1"]).remove(0);
-    assert!(told.starts_with("UNSUPPORTED_VERSION") && told.contains("`ottla cluster upgrade`"), "{told}");
 }
 
 #[test]
@@ -166,7 +152,7 @@ fn an_invalid_entry_changes_nothing_and_does_not_stop_others() {
     ];
     let good = "client-id=c | controller_mutation_rate=0.25";
     for (wrong, why) in cases {
-        let mut s = at_level(QUOTAS_LEVEL);
+        let mut s = Script::new(&[]);
         let told = s.alter_quotas(&[wrong, good]).remove(0);
         assert!(told.starts_with("INVALID_REQUEST") && told.contains(why), "{wrong}: {told}");
         assert_eq!(s.all_quotas(), [good], "{wrong}");
@@ -175,7 +161,7 @@ fn an_invalid_entry_changes_nothing_and_does_not_stop_others() {
 
 #[test]
 fn an_address_is_the_same_in_every_spelling() {
-    let mut s = at_level(QUOTAS_LEVEL);
+    let mut s = Script::new(&[]);
     let twice =
         ["ip=::ffff:10.0.0.1 | connection_creation_rate=1", "ip=10.0.0.1 | connection_creation_rate=2"];
     assert_eq!(s.alter_quotas(&twice), ["INVALID_REQUEST: The request names this entity more than once."; 2]);
@@ -205,7 +191,7 @@ fn the_most_specific_quota_of_each_kind_applies() {
         "client-id=app",
         "client-id",
     ];
-    let mut s = at_level(QUOTAS_LEVEL);
+    let mut s = Script::new(&[]);
     s.set_quotas(&["client-id | consumer_byte_rate=99", "user=bob client-id=app | producer_byte_rate=98"]);
     for (value, entity) in (1..).zip(levels) {
         s.set_quotas(&[&format!("{entity} | producer_byte_rate={value}")]);
@@ -226,7 +212,7 @@ fn the_most_specific_quota_of_each_kind_applies() {
 
 #[test]
 fn filters_select_as_in_kafka() {
-    let mut s = at_level(QUOTAS_LEVEL);
+    let mut s = Script::new(&[]);
     for entity in ["client-id=app", "user=alice", "user=alice client-id=app", "user", "user client-id"] {
         s.set_quotas(&[&format!("{entity} | producer_byte_rate=1")]);
     }
@@ -260,7 +246,7 @@ fn filters_select_as_in_kafka() {
 
 #[test]
 fn all_quotas_together_are_bounded() {
-    let mut s = at_level(QUOTAS_LEVEL);
+    let mut s = Script::new(&[]);
     let entity = |n: usize| format!("user={n:0QUOTA_NAME_BYTES_MAX$} client-id={n:0QUOTA_NAME_BYTES_MAX$}");
     let count = QUOTAS_BYTES_MAX / (2 * QUOTA_NAME_BYTES_MAX);
     let entries: Vec<String> = (0..count).map(|n| format!("{} | producer_byte_rate=1", entity(n))).collect();

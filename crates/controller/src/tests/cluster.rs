@@ -1,9 +1,6 @@
 //! Several brokers that serve, fail and return: a script of their actions in, text out.
 
-use ottla_cluster::features::ELIGIBLE_LEADERS_LEVEL;
-use ottla_protocol::generated::alter_partition::{
-    AlterPartitionRequest, BrokerState, RequestPartitionData, RequestTopicData,
-};
+use ottla_protocol::generated::alter_partition::BrokerState;
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -240,11 +237,6 @@ impl Cluster {
     #[track_caller]
     pub(super) fn check(&mut self, expected: &str) {
         self.script.check(expected);
-    }
-
-    /// Finalizes the level from which on there are eligible leader replicas.
-    pub(super) fn keep_eligible(&mut self) {
-        self.set_level(ELIGIBLE_LEADERS_LEVEL);
     }
 
     fn set_level(&mut self, feature_level: i16) {

@@ -4,7 +4,6 @@ mod standby;
 mod upkeep;
 
 use ottla_cluster::copy_action::CopyAction;
-use ottla_cluster::features::COPIES_LEVEL;
 use ottla_cluster::limits::{
     COPIES_PER_REQUEST_MAX, COPY_END_MAX, COPY_NOTE_BYTES_MAX, COPY_ORIGIN_BYTES_MAX,
 };
@@ -16,10 +15,8 @@ use ottla_test_support::script::{Words, compare};
 use super::*;
 
 /// A cluster with the topics a, of two partitions, and b.
-fn at_level(feature_level: i16) -> Script {
+fn with_topics() -> Script {
     let mut script = Script::with_brokers(1, &[("offsets.topic.num.partitions", "1")]);
-    let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
-    script.commit(vec![level.into()]);
     script.create(vec![topic("a", 2, 1), topic("b", 1, 1)], false);
     script.check("a NONE\nb NONE");
     script
@@ -152,7 +149,7 @@ impl Script {
 
 #[test]
 fn a_topic_is_closed_taken_over_and_opened_once() {
-    let mut s = at_level(COPIES_LEVEL);
+    let mut s = with_topics();
     s.check_copies(
         r#"> describe a
         open "" 0 b"" []
@@ -203,7 +200,7 @@ fn a_topic_is_closed_taken_over_and_opened_once() {
 
 #[test]
 fn epochs_keep_rising_after_a_release() {
-    at_level(COPIES_LEVEL).check_copies(
+    with_topics().check_copies(
         r#"> claim b
         closed "there" 1 b"" []
         > note b note=cuts
@@ -225,7 +222,7 @@ fn epochs_keep_rising_after_a_release() {
 
 #[test]
 fn one_wrong_topic_keeps_all_as_they_are() {
-    let mut s = at_level(COPIES_LEVEL);
+    let mut s = with_topics();
     let request = AutoCreateTopicsRequest { names: vec![OFFSETS_TOPIC.into()], ..Default::default() };
     s.decide(|controller, context| controller.auto_create_topics(&request, context));
     s.assert_copies_begin("claim a,missing", "UNKNOWN_TOPIC_ID");
@@ -244,16 +241,8 @@ fn one_wrong_topic_keeps_all_as_they_are() {
 }
 
 #[test]
-fn nothing_is_written_below_the_level() {
-    at_level(COPIES_LEVEL - 1).check_copies(
-        "> claim a
-        UNSUPPORTED_VERSION: Copying into topics needs ottla.version 8: upgrade all nodes, then run `ottla cluster upgrade`.",
-    );
-}
-
-#[test]
 fn copies_take_room_until_their_topic_is_deleted_and_open_without_any() {
-    let mut s = at_level(COPIES_LEVEL);
+    let mut s = with_topics();
     s.run_copies("claim a");
     s.settings.settings_bytes_max = s.image.usage().total().settings_bytes + 4;
     s.assert_copies_begin("note a note=four", "closed");
@@ -270,7 +259,7 @@ fn copies_take_room_until_their_topic_is_deleted_and_open_without_any() {
 
 #[test]
 fn notes_requests_and_responses_are_bounded() {
-    let mut s = at_level(COPIES_LEVEL);
+    let mut s = with_topics();
     let names: Vec<String> = (0..8).map(|n| format!("t{n}")).collect();
     s.create(names.iter().map(|name| topic(name, 1, 1)).collect(), false);
     let (all, some, note) = (names.join(","), names[1..].join(","), "x".repeat(COPY_NOTE_BYTES_MAX));

@@ -1,10 +1,8 @@
 //! Internal topics: how they are created, and which requests of clients are refused.
 
-use ottla_cluster::features::{KAFKA_HASH_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{MetadataRecord, Resource};
+use ottla_cluster::image::Resource;
 use ottla_cluster::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ottla_protocol::generated::auto_create_topics::AutoCreateTopicsRequest;
-use ottla_protocol::generated::records::FeatureLevelRecord;
 
 use super::{Script, topic};
 use crate::{InternalTopicSettings, auto_create_request};
@@ -75,23 +73,13 @@ fn the_settings_of_the_broker_that_asks_go_before_the_controllers() {
     }
 }
 
-/// Below that level there may be brokers that only know the older placement.
 #[test]
-fn groups_live_where_kafka_puts_them_if_the_topic_was_made_when_all_knew_how() {
-    for level in [KAFKA_HASH_LEVEL - 1, KAFKA_HASH_LEVEL] {
-        let mut s = Script::with_brokers(1, &[]);
-        let finalize = |feature_level| {
-            let name = OTTLA_FEATURE.into();
-            let record = FeatureLevelRecord { name, feature_level, ..Default::default() };
-            vec![MetadataRecord::from(record)]
-        };
-        s.commit(finalize(level));
-        s.auto_create(OFFSETS_TOPIC);
-        s.create(vec![topic("a", 1, 1)], false);
-        s.commit(finalize(KAFKA_HASH_LEVEL));
-        let is_marked = |name| s.image().topic_by_name(name).unwrap().hashed_as_kafka;
-        assert_eq!((is_marked(OFFSETS_TOPIC), is_marked("a")), (level == KAFKA_HASH_LEVEL, false));
-    }
+fn a_new_offsets_topic_places_groups_as_kafka_does() {
+    let mut s = Script::with_brokers(1, &[]);
+    s.auto_create(OFFSETS_TOPIC);
+    s.create(vec![topic("a", 1, 1)], false);
+    let is_marked = |name| s.image().topic_by_name(name).unwrap().hashed_as_kafka;
+    assert_eq!((is_marked(OFFSETS_TOPIC), is_marked("a")), (true, false));
 }
 
 #[test]

@@ -1,20 +1,12 @@
-//! Topics that are protected from deletion, and the level that such settings need.
+//! Topics that are protected from deletion.
 
 use ottla_cluster::config::keys::topic::OTTLA_DELETION_PROTECTION;
-use ottla_cluster::features::{SCHEMAS_LEVEL, SHARE_BACKOFF_LEVEL};
 
 use super::*;
 
-fn at_level(feature_level: i16) -> Script {
-    let mut script = Script::with_brokers(1, &[]);
-    let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
-    script.commit(vec![level.into()]);
-    script
-}
-
 #[test]
 fn a_protected_topic_is_deleted_only_after_that_is_lifted() {
-    let mut s = at_level(SCHEMAS_LEVEL);
+    let mut s = Script::with_brokers(1, &[]);
     let compacted = with(topic("a", 1, 1), "cleanup.policy", Some("compact"));
     s.create(vec![with(compacted, OTTLA_DELETION_PROTECTION.name, Some(" True")), topic("b", 1, 1)], false);
     s.delete(&["a", "b"]);
@@ -39,39 +31,6 @@ fn a_protected_topic_is_deleted_only_after_that_is_lifted() {
     ));
 }
 
-#[test]
-fn while_a_node_may_not_know_a_key_it_is_refused_and_its_default_not_stored() {
-    let mut s = at_level(SCHEMAS_LEVEL - 1);
-    let protected = |name, value| with(topic(name, 1, 1), OTTLA_DELETION_PROTECTION.name, Some(value));
-    s.create(vec![protected("a", "true"), protected("b", "false")], false);
-    s.alter(2, "b", &[("confluent.value.schema.validation", 0, Some("true"))]);
-    s.replace("b", &[("ottla.schema.validation", "none"), ("segment.ms", "5")]);
-    s.show();
-    let needs = "needs ottla.version 9: upgrade all nodes, then run `ottla cluster upgrade`.";
-    s.check(&format!(
-        r#"a INVALID_CONFIG: ottla.deletion.protection {needs}
-        b NONE
-        2 'b' INVALID_CONFIG: confluent.value.schema.validation {needs}
-        b NONE
-        b [0: 1 of 1 isr 1 epoch 0]
-        Topic("b") {{"segment.ms": "5"}}"#
-    ));
-}
-
-#[test]
-fn a_share_group_gets_a_backoff_only_when_all_leaders_know_it() {
-    let set = |level, ms| {
-        let mut s = at_level(level);
-        s.alter(32, "g", &[("ottla.share.retry.backoff.ms", 0, Some(ms))]);
-        s
-    };
-    set(SHARE_BACKOFF_LEVEL, "2000").check("32 'g' NONE");
-    set(SHARE_BACKOFF_LEVEL - 1, "1000").check("32 'g' NONE");
-    set(SHARE_BACKOFF_LEVEL - 1, "2000").check(
-        "32 'g' INVALID_CONFIG: ottla.share.retry.backoff.ms needs ottla.version 10: upgrade all nodes, then run `ottla cluster upgrade`.",
-    );
-}
-
 fn check_policy_refused(s: &mut Script, count: usize) {
     let text = std::mem::take(&mut s.text);
     let refusal = "POLICY_VIOLATION: The topic a is protected: cleanup.policy cannot";
@@ -80,7 +39,7 @@ fn check_policy_refused(s: &mut Script, count: usize) {
 
 #[test]
 fn only_naming_the_protection_lifts_it() {
-    let mut s = at_level(SCHEMAS_LEVEL);
+    let mut s = Script::with_brokers(1, &[]);
     s.create(vec![with(topic("a", 1, 1), OTTLA_DELETION_PROTECTION.name, Some("true"))], false);
     s.replace("a", &[("segment.ms", "5")]);
     s.check("a NONE\na NONE");
@@ -92,7 +51,7 @@ fn only_naming_the_protection_lifts_it() {
 #[test]
 fn the_compaction_of_a_protected_topic_does_not_end() {
     for policy in ["compact", "compact,delete"] {
-        let mut s = at_level(SCHEMAS_LEVEL);
+        let mut s = Script::with_brokers(1, &[]);
         let compacted = with(topic("a", 1, 1), "cleanup.policy", Some(policy));
         s.create(vec![with(compacted, OTTLA_DELETION_PROTECTION.name, Some("true"))], false);
         for (operation, value) in [(0, Some("delete")), (0, Some("")), (1, None), (3, Some("compact"))] {
@@ -110,7 +69,7 @@ fn the_compaction_of_a_protected_topic_does_not_end() {
 #[test]
 fn a_default_does_not_end_the_compaction_of_a_protected_topic() {
     for compacting in ["", "1"] {
-        let mut s = at_level(SCHEMAS_LEVEL);
+        let mut s = Script::with_brokers(1, &[]);
         s.alter(4, compacting, &[("log.cleanup.policy", 0, Some("compact"))]);
         s.create(vec![with(topic("a", 1, 1), OTTLA_DELETION_PROTECTION.name, Some("true"))], false);
         s.alter(4, compacting, &[("log.cleanup.policy", 1, None)]);

@@ -2,7 +2,7 @@
 
 use ottla_cluster::config::TopicConfig;
 use ottla_cluster::config::keys::topic::{OTTLA_DELETION_PROTECTION, REMOTE_STORAGE_ENABLE};
-use ottla_cluster::features::{REMOTE_STORAGE_FEATURE, TIERING_LEVEL};
+use ottla_cluster::features::REMOTE_STORAGE_FEATURE;
 use ottla_cluster::image::{PartitionTier, Uploaded, retired_tier_record};
 use ottla_cluster::limits::{RETIRED_TIERS_MAX, TIER_CHANGES_PER_REQUEST_MAX};
 use ottla_cluster::tiering::{TierChange, TierRequest, TierSettings, alter_tiers_request};
@@ -20,10 +20,8 @@ fn pairs(values: &str) -> impl Iterator<Item = (&str, &str)> {
 
 impl Script {
     /// Brokers 1 and 2, each with a bucket.
-    fn with_buckets(feature_level: i16) -> Self {
+    fn with_buckets() -> Self {
         let mut script = Self::new(&[]);
-        let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
-        script.commit(vec![level.into()]);
         for id in [1, 2] {
             let mut request = registration(id, -1);
             request.features.push(Feature { name: REMOTE_STORAGE_FEATURE.into(), ..Feature::default() });
@@ -35,7 +33,7 @@ impl Script {
 
     /// And the tiered topic `a`.
     fn with_tiered_topic() -> Self {
-        let mut script = Self::with_buckets(TIERING_LEVEL);
+        let mut script = Self::with_buckets();
         script.create_with("a", ON);
         script.check("a NONE");
         script
@@ -283,10 +281,7 @@ fn records_in_the_bucket_are_not_deleted_by_accident() {
 
 #[test]
 fn tiering_is_switched_on_only_where_every_broker_can_do_it() {
-    let mut s = Script::with_buckets(TIERING_LEVEL - 1);
-    s.create_with("a", ON);
-    check_refused(&mut s, "INVALID_CONFIG: remote.storage.enable needs ottla.version 9");
-    s = Script::with_tiered_topic();
+    let mut s = Script::with_tiered_topic();
     s.create_with(OFFSETS_TOPIC, ON);
     check_refused(&mut s, "INVALID_CONFIG: The internal topic __consumer_offsets cannot");
     s.register(3, -1);

@@ -7,7 +7,6 @@ use super::super::Type::{Boolean, Int, Text};
 use super::reasons::{NO_OFFLOAD, NO_WARMUP, ONE_TASK_ASSIGNOR};
 use super::{broker, same};
 use crate::config::{Check, Key, KeyDef, OffsetReset};
-use crate::features::SHARE_BACKOFF_LEVEL;
 
 keys! {
     pub const CONSUMER_ASSIGNMENT_INTERVAL_MS: Key<i32> = KeyDef::overriding(
@@ -35,11 +34,11 @@ keys! {
     pub const OTTLA_SHARE_RETRY_BACKOFF_MAX_MS: Key<i32> = KeyDef::new(
         "ottla.share.retry.backoff.max.ms", Int, Some("5000"), Group, AtLeast(0),
         Honoured("The longest delay of a record that a share consumer has released. If the group sets ottla.share.retry.backoff.ms, the maximum must be at least that value, and its default is 60000."),
-    ).since(SHARE_BACKOFF_LEVEL);
+    );
     pub const OTTLA_SHARE_RETRY_BACKOFF_MS: Key<i32> = KeyDef::new(
         "ottla.share.retry.backoff.ms", Int, Some("1000"), Group, AtLeast(0),
         Honoured("How long a record that a share consumer has released waits for its second delivery. The delay doubles with each further delivery. 0 for none."),
-    ).since(SHARE_BACKOFF_LEVEL);
+    );
     pub const SHARE_ASSIGNMENT_INTERVAL_MS: Key<i32> = KeyDef::overriding(
         "share.assignment.interval.ms", Group, &[same(broker::GROUP_SHARE_ASSIGNMENT_INTERVAL_MS)],
         Honoured("Minimum time between two target assignments."),

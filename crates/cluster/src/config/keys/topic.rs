@@ -8,7 +8,6 @@ use super::reasons::NO_PREALLOCATION;
 use super::{broker, hours, minutes, same};
 use crate::config::schema_validation::{NAME_STRATEGIES, TOPIC_NAME_STRATEGY};
 use crate::config::{Check, CleanupPolicy, Durability, Key, KeyDef, NameStrategy, ThrottledReplicas};
-use crate::features::{SCHEMAS_LEVEL, TIERING_LEVEL};
 
 keys! {
     pub const CLEANUP_POLICY: Key<CleanupPolicy> = KeyDef::overriding(
@@ -34,23 +33,23 @@ keys! {
     pub const CONFLUENT_KEY_SCHEMA_VALIDATION: Key<bool> = KeyDef::new(
         "confluent.key.schema.validation", Boolean, Some("false"), Topic, Any,
         Honoured("Whether the key of each record must name a schema that is registered under its subject. Other records are refused, unless the key is null."),
-    ).since(SCHEMAS_LEVEL);
+    );
     pub const CONFLUENT_KEY_SUBJECT_NAME_STRATEGY: Key<NameStrategy> = KeyDef::new(
         "confluent.key.subject.name.strategy", Text, Some(TOPIC_NAME_STRATEGY), Topic, OneOf(NAME_STRATEGIES),
         Honoured("The subject under which the schemas of keys must be registered, by one of three classes in that package. TopicNameStrategy: TOPIC-key. RecordNameStrategy: the full name of the record. TopicRecordNameStrategy: TOPIC-NAME."),
-    ).since(SCHEMAS_LEVEL);
+    );
     pub const CONFLUENT_SCHEMA_VALIDATION_CONTEXT_NAME: Key<String> = KeyDef::new(
         "confluent.schema.validation.context.name", Text, Some("default"), Topic, Any,
         Honoured("The context of the schema registry in which the subjects of validated keys and values are."),
-    ).since(SCHEMAS_LEVEL);
+    );
     pub const CONFLUENT_VALUE_SCHEMA_VALIDATION: Key<bool> = KeyDef::new(
         "confluent.value.schema.validation", Boolean, Some("false"), Topic, Any,
         Honoured("Whether the value of each record must name a schema that is registered under its subject. Other records are refused, unless the value is null."),
-    ).since(SCHEMAS_LEVEL);
+    );
     pub const CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY: Key<NameStrategy> = KeyDef::new(
         "confluent.value.subject.name.strategy", Text, Some(TOPIC_NAME_STRATEGY), Topic, OneOf(NAME_STRATEGIES),
         Honoured("The subject under which the schemas of values must be registered, by one of three classes in that package. TopicNameStrategy: TOPIC-value. RecordNameStrategy: the full name of the record. TopicRecordNameStrategy: TOPIC-NAME."),
-    ).since(SCHEMAS_LEVEL);
+    );
     pub const DELETE_RETENTION_MS: Key<i64> = KeyDef::overriding(
         "delete.retention.ms", Topic, &[same(broker::LOG_CLEANER_DELETE_RETENTION_MS)],
         Honoured("How long a tombstone is kept after the first compaction that has processed it."),
@@ -130,7 +129,7 @@ keys! {
     pub const OTTLA_DELETION_PROTECTION: Key<bool> = KeyDef::new(
         "ottla.deletion.protection", Boolean, Some("false"), Topic, Any,
         Honoured("Whether the topic is kept from being deleted or purged: DeleteTopics and DeleteRecords are refused, and cleanup.policy can neither gain delete nor lose compact. Retention and compaction go on."),
-    ).since(SCHEMAS_LEVEL);
+    );
     pub const OTTLA_DURABILITY: Key<Durability> = KeyDef::overriding(
         "ottla.durability", Topic, &[same(broker::OTTLA_DURABILITY)],
         Honoured("When writes with acks=all are acknowledged. durable: when the records are on disk on all replicas in sync. replicated: when they are in the memory of all replicas in sync, as in Kafka. A power failure of one broker then loses nothing only if at least two replicas have to be in sync."),
@@ -138,16 +137,16 @@ keys! {
     pub const OTTLA_SCHEMA_VALIDATION: Key<String> = KeyDef::new(
         "ottla.schema.validation", Text, Some("none"), Topic, OneOf(&["none", "records"]),
         Honoured("records: values are validated as with confluent.value.schema.validation, and must also be decodable with their schemas; so must keys, with confluent.key.schema.validation. none: nothing is decoded."),
-    ).since(SCHEMAS_LEVEL);
+    );
     pub const PREALLOCATE: Key<bool> = KeyDef::overriding("preallocate", Topic, &[same(broker::LOG_PREALLOCATE)], NO_PREALLOCATION);
     pub const REMOTE_COPY_LAG_BYTES: Key<i64> = KeyDef::overriding(
         "remote.copy.lag.bytes", Topic, &[same(broker::LOG_REMOTE_COPY_LAG_BYTES)],
         Honoured("A closed segment of a tiered topic is uploaded when this many newer bytes follow it, or earlier by remote.copy.lag.ms; -1 for the local retention."),
-    ).since(TIERING_LEVEL);
+    );
     pub const REMOTE_COPY_LAG_MS: Key<i64> = KeyDef::overriding(
         "remote.copy.lag.ms", Topic, &[same(broker::LOG_REMOTE_COPY_LAG_MS)],
         Honoured("A closed segment of a tiered topic is uploaded when its newest record is this old, or earlier by remote.copy.lag.bytes; -1 for the local retention."),
-    ).since(TIERING_LEVEL);
+    );
     pub const REMOTE_LOG_COPY_DISABLE: Key<bool> = KeyDef::new(
         "remote.log.copy.disable", Boolean, Some("false"), Topic, Any,
         Honoured("Stops the uploads of a tiered topic. What is in the bucket can still be read, and expires; the local retention has to equal the total one."),
@@ -159,7 +158,7 @@ keys! {
     pub const REMOTE_STORAGE_ENABLE: Key<bool> = KeyDef::new(
         "remote.storage.enable", Boolean, Some("false"), Topic, Any,
         Honoured("Uploads closed segments to the bucket in ottla.remote.storage, so that the disks only need the local retention. Not for compacted topics."),
-    ).since(TIERING_LEVEL);
+    );
     pub const RETENTION_BYTES: Key<i64> = KeyDef::overriding(
         "retention.bytes", Topic, &[same(broker::LOG_RETENTION_BYTES)],
         Honoured("Size in bytes above which the oldest segments of a partition are deleted. At least this much is kept. -1: no limit."),

@@ -35,8 +35,7 @@ impl LeaderState {
     pub(in crate::replica) fn compare_if_alone(&mut self) {
         let led = &self.leadership;
         // A new partition has no records, and the loss with which this leadership has begun is accepted.
-        let may_lack_records =
-            led.partition_epoch > 0 && led.yields_from.is_some_and(|from| from < led.epoch);
+        let may_lack_records = led.partition_epoch > 0 && led.yields_from < led.epoch;
         if may_lack_records && led.isr.len() == 1 && led.replicas.len() > 1 {
             self.comparison = Comparison::Due;
         }
@@ -125,7 +124,7 @@ impl Replica {
         let Role::Leader(state) = &self.role else { return None };
         let led = &state.leadership;
         // What a follower has from before an accepted loss is meant to be lost.
-        let is_explained = led.yields_from.is_none_or(|from| last_epoch < from);
+        let is_explained = last_epoch < led.yields_from;
         let has_committed = self.high_watermark > self.inherited_end;
         // Otherwise this log has inherited records of a later epoch than the follower's last, which may have been committed.
         let is_as_recent = at.end >= self.inherited_end;

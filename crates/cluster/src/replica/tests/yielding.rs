@@ -11,7 +11,7 @@ fn led(isr: &[i32]) -> Leadership {
         epoch: LeaderEpoch(5),
         partition_epoch: 9,
         replicas: [1, 2, 3].map(BrokerId).into(),
-        yields_from: Some(LeaderEpoch(0)),
+        yields_from: LeaderEpoch(0),
         ..leadership(isr, 1)
     }
 }
@@ -81,8 +81,7 @@ fn no_comparison_delays_a_leader_that_has_nothing_to_learn_from_it() {
         ("other members of the ISR", led(&[1, 2])),
         ("a single replica", Leadership { replicas: vec![BrokerId(1)], ..led(&[1]) }),
         ("a new partition", Leadership { partition_epoch: 0, ..led(&[1]) }),
-        ("an unclean election", Leadership { yields_from: Some(LeaderEpoch(5)), ..led(&[1]) }),
-        ("an earlier feature level", Leadership { yields_from: None, ..led(&[1]) }),
+        ("an unclean election", Leadership { yields_from: LeaderEpoch(5), ..led(&[1]) }),
     ];
     for (case, leadership) in cases {
         assert!(!restarted(leadership).is_comparing(), "{case}");
@@ -123,7 +122,7 @@ fn a_serving_leader_yields_only_to_committed_records_and_only_until_it_commits_i
 
 #[test]
 fn no_objection_counts_against_an_accepted_loss() {
-    let mut leader = restarted(Leadership { yields_from: Some(LeaderEpoch(4)), ..led(&[1]) });
+    let mut leader = restarted(Leadership { yields_from: LeaderEpoch(4), ..led(&[1]) });
     assert_eq!(diverge(&mut leader, INHERITED, Some(Objection::CommittedRecords)), (None, None));
 }
 

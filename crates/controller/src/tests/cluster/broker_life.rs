@@ -237,7 +237,7 @@ fn a_broker_that_stops_hands_its_leadership_over_first() {
     c.show();
     c.check(
         "beat 1 NONE
-        a-0 led by 2 in 1/1 of 1,2 isr 2
+        a-0 led by 2 in 1/2 of 1,2 isr 2
         beat 1 NONE
         beat 2 NONE
         beat 1 NONE
@@ -245,7 +245,7 @@ fn a_broker_that_stops_hands_its_leadership_over_first() {
         beat 3 NONE
         beat 1 fenced may stop NONE
         beat 1 fenced may stop NONE
-        a-0 led by 2 in 1/1 of 1,2 isr 2",
+        a-0 led by 2 in 1/2 of 1,2 isr 2",
     );
     // The broker leads nothing and is in no ISR: it may stop immediately.
     let mut c = Cluster::with_topic(3, &[1, 2]);
@@ -276,7 +276,7 @@ fn the_last_of_an_isr_stays_in_it_and_leads_again() {
 
 #[test]
 fn an_unregistered_broker_is_in_no_isr() {
-    let mut c = Cluster::with_topic(2, &[1, 2]);
+    let mut c = Cluster::with_topic(2, &[2, 1]);
     c.unregister(1);
     c.unregister(1);
     c.beat(1);
@@ -285,7 +285,7 @@ fn an_unregistered_broker_is_in_no_isr() {
         "unregister 1 NONE
         unregister 1 BROKER_ID_NOT_REGISTERED: Broker ID 1 is not currently registered
         beat 1 fenced behind BROKER_ID_NOT_REGISTERED
-        a-0 led by 2 in 1/1 of 1,2 isr 2",
+        a-0 led by 2 in 0/1 of 2,1 isr 2",
     );
 }
 
@@ -391,7 +391,8 @@ fn a_directory_takes_along_what_is_told_to_lie_there_when_it_has_failed_already(
 
 #[test]
 fn a_replica_with_a_damaged_log_or_a_full_disk_leads_no_more_unless_it_is_the_last() {
-    for directory in [LOST_DIRECTORY, FULL_DIRECTORY] {
+    // A leader whose disk is full hands over, which takes a second change.
+    for (directory, partition_epoch) in [(LOST_DIRECTORY, 1), (FULL_DIRECTORY, 2)] {
         let mut c = two_directories();
         let topics: Vec<_> = c.script.image().topics().map(|topic| topic.id).collect();
         let epoch = c.epoch(1);
@@ -413,15 +414,15 @@ fn a_replica_with_a_damaged_log_or_a_full_disk_leads_no_more_unless_it_is_the_la
         c.script.decide(|controller, _| controller.assign_directories(BrokerId(1), epoch, &[own]));
         assert_eq!(known(&c), own.directory);
         c.isr("a", &[2, 1]);
-        c.check(
-            "a-0 led by 2 in 1/1 of 1,2 isr 2
+        c.check(&format!(
+            "a-0 led by 2 in 1/{partition_epoch} of 1,2 isr 2
             b-0 led by 1 in 0/0 of 1,2 isr 1,2
             c-0 led by 1 in 0/0 of 1 isr 1
             admit 1 NONE
             admit 1 NONE
             isr INELIGIBLE_REPLICA
-            isr NONE",
-        );
+            isr NONE"
+        ));
     }
 }
 

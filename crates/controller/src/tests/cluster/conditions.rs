@@ -1,6 +1,5 @@
 //! Slow and cordoned brokers. Those with odd ids share one rack, those with even ids another.
 
-use ottla_cluster::features::BROKER_CONDITIONS_LEVEL;
 use ottla_cluster::replica::Leadership;
 use ottla_cluster::topic_name::OFFSETS_TOPIC;
 use ottla_protocol::generated::broker_heartbeat::RoundTrip;
@@ -12,14 +11,8 @@ const FIRST_SLOW: &[i32] = &[200, 1, 1];
 const NOBODY: [i32; 0] = [];
 
 impl Cluster {
-    pub(super) fn with_conditions(count: i32, replicas: &[i32]) -> Self {
-        let mut c = Self::with_topic(count, replicas);
-        c.set_level(BROKER_CONDITIONS_LEVEL);
-        c
-    }
-
     fn with_first_degraded(count: i32) -> Self {
-        let mut c = Self::with_conditions(count, &[1, 2, 3]);
+        let mut c = Self::with_topic(count, &[1, 2, 3]);
         assert_eq!(c.sync(5, &[200, 1, 1, 1]), [1]);
         c.check_partition(2, "isr 2,3 degraded 1");
         c
@@ -69,7 +62,7 @@ impl Cluster {
 
 #[test]
 fn a_slow_broker_stays_out_until_it_recovers_and_longer_after_each_relapse() {
-    let mut c = Cluster::with_conditions(3, &[1, 2, 3]);
+    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
     for recovery_s in [30, 60, 120] {
         assert_eq!(c.sync(5, FIRST_SLOW), [1]);
         c.check_said("broker 1 is degraded: syncs take 200 ms, 1.0 ms on the others");
@@ -87,7 +80,7 @@ fn a_slow_broker_stays_out_until_it_recovers_and_longer_after_each_relapse() {
 
 #[test]
 fn hiccups_small_differences_and_a_slow_cluster_degrade_nobody() {
-    let mut c = Cluster::with_conditions(3, &[1, 2, 3]);
+    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
     for times_ms in [[200, 200, 200], [200, 1, 200], [200, 21, 1], [29, 1, 1], [200, 1, 0]] {
         assert_eq!(c.sync(10, &times_ms), NOBODY, "{times_ms:?}");
     }
@@ -100,7 +93,7 @@ fn hiccups_small_differences_and_a_slow_cluster_degrade_nobody() {
 
 #[test]
 fn slow_responses_count_only_if_most_observers_see_them() {
-    let mut c = Cluster::with_conditions(3, &[1, 2, 3]);
+    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
     let mut with_slow_links = |is_slow: fn([i32; 2]) -> bool| {
         c.report(5, |request| {
             let me = request.broker_id;
@@ -117,7 +110,7 @@ fn slow_responses_count_only_if_most_observers_see_them() {
 
 #[test]
 fn a_rack_that_has_become_fast_returns_as_soon_as_another_broker_is_degraded() {
-    let mut c = Cluster::with_conditions(4, &[1, 2, 3, 4]);
+    let mut c = Cluster::with_topic(4, &[1, 2, 3, 4]);
     assert_eq!(c.sync(5, &[200, 1, 200, 1]), [1, 3]);
     c.check_partition(2, "isr 2,4 degraded 1,3");
     assert_eq!(c.sync(5, &[1, 200, 1, 1]), [2]);
@@ -129,7 +122,7 @@ fn a_rack_that_has_become_fast_returns_as_soon_as_another_broker_is_degraded() {
 #[test]
 fn an_isr_keeps_two_members_and_its_minimum() {
     for (replicas, leader, isr) in [(&[1][..], 1, "isr 1"), (&[1, 2], 2, "isr 1,2")] {
-        let mut c = Cluster::with_conditions(3, replicas);
+        let mut c = Cluster::with_topic(3, replicas);
         assert_eq!(c.sync(5, FIRST_SLOW), [1]);
         c.elect(0, None);
         c.check_partition(leader, isr);
@@ -139,7 +132,7 @@ fn an_isr_keeps_two_members_and_its_minimum() {
     c.isr("a", &[2, 3, 1]);
     c.check_partition(2, "isr 2,3,1");
 
-    let mut c = Cluster::with_conditions(3, &[1, 2, 3]);
+    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
     c.report(5, |it| (it.sync_us, it.min_insync_replicas) = (if it.broker_id == 1 { 200_000 } else { 1 }, 3));
     c.check_partition(2, "isr 1,2,3");
 }
@@ -149,7 +142,10 @@ fn after_the_loss_of_another_broker_a_slow_replica_returns_and_commits_wait_for_
     let losses: [fn(&mut Cluster); 3] = [
         |c| c.kill(2),
         |c| c.beat_as(&BrokerHeartbeatRequest { want_shut_down: true, ..c.heartbeat(2) }),
-        |c| c.unregister(2),
+        |c| {
+            c.kill(2);
+            c.unregister(2);
+        },
     ];
     for lose in losses {
         let mut c = Cluster::with_first_degraded(3);
@@ -159,7 +155,7 @@ fn after_the_loss_of_another_broker_a_slow_replica_returns_and_commits_wait_for_
         c.isr("a", &[3, 1]);
         assert!(c.may_commit());
     }
-    let mut c = Cluster::with_conditions(4, &[1, 2, 3, 4]);
+    let mut c = Cluster::with_topic(4, &[1, 2, 3, 4]);
     c.kill(2);
     assert_eq!(c.sync(10, &[200, 1, 1, 1]), [1]);
     c.check_partition(3, "isr 3,4 degraded 1");
@@ -224,11 +220,7 @@ fn a_degradation_survives_a_snapshot_and_a_new_controller() {
 }
 
 #[test]
-fn conditions_need_their_level_and_detection_can_be_turned_off() {
-    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
-    assert_eq!(c.sync(10, FIRST_SLOW), NOBODY);
-    c.set_cordoned_dirs("1", "*");
-    c.check_said("needs ottla.version 11");
+fn detection_can_be_turned_off() {
     let mut c = Cluster::with_first_degraded(3);
     c.script.alter(4, "", &[("ottla.slow.broker.detection.enable", 0, Some("false"))]);
     assert_eq!(c.sync(1, FIRST_SLOW), NOBODY);
@@ -247,7 +239,7 @@ fn a_cordoned_broker_gets_no_replicas_and_leads_only_what_no_other_can() {
         },
     ];
     for cordon in cordons {
-        let mut c = Cluster::with_conditions(3, &[1, 2]);
+        let mut c = Cluster::with_topic(3, &[1, 2]);
         cordon(&mut c);
         c.elect(0, None);
         c.check_partition(2, "isr 1,2");
@@ -268,7 +260,7 @@ fn a_cordoned_broker_gets_no_replicas_and_leads_only_what_no_other_can() {
 #[test]
 fn an_internal_topic_uses_a_cordoned_broker_only_if_the_others_are_too_few() {
     for (brokers, is_used) in [(3, true), (4, false)] {
-        let mut c = Cluster::with_conditions(brokers, &[1, 2]);
+        let mut c = Cluster::with_topic(brokers, &[1, 2]);
         c.set_cordoned_dirs("3", "*");
         c.script.create(vec![topic(OFFSETS_TOPIC, 4, 3)], false);
         for (_, partition) in c.script.image().topic_by_name(OFFSETS_TOPIC).unwrap().partitions() {

@@ -12,6 +12,7 @@ use crate::growth::RAISED_PARTITIONS_MAX;
 fn cluster(brokers: i32, fixed: &[(&str, &str)]) -> Cluster {
     let mut c = Cluster::new(brokers, fixed);
     c.set_level(SAFE_DEFAULTS_LEVEL);
+    c.script.leaders_answer = false;
     c
 }
 
@@ -52,6 +53,7 @@ fn only_topics_with_the_default_replication_factor_gain_replicas() {
     c.set_level(SAFE_DEFAULTS_LEVEL - 1);
     c.script.create(vec![topic("older", 1, -1)], false);
     c.set_level(SAFE_DEFAULTS_LEVEL);
+    c.script.leaders_answer = false;
     c.script.create(
         vec![topic("default", 1, -1), topic("chosen", 1, 1), assigned("placed", &[(0, &[1])])],
         false,
@@ -120,6 +122,7 @@ fn a_partition_with_three_replicas_needs_two_in_sync_by_default() {
     assert!(!needs_two(cluster(3, &[]), &[1, 2]));
     let mut upgraded = Cluster::new(3, &[]);
     upgraded.set_level(SAFE_DEFAULTS_LEVEL - 1);
+    upgraded.script.leaders_answer = false;
     assert!(!needs_two(upgraded, &[1, 2, 3]));
 }
 

@@ -28,7 +28,7 @@ fn leaders_are_elected_on_request() {
         elect a-0 PREFERRED_LEADER_NOT_AVAILABLE: No eligible leader is available for a-0
         isr NONE
         elect a-0 NONE
-        a-0 led by 1 in 2/3 of 1,2 isr 2,1",
+        a-0 led by 1 in 2/4 of 1,2 isr 2,1",
     );
     c.kill(1);
     c.kill(2);
@@ -117,7 +117,7 @@ fn leadership_goes_back_to_preferred_leaders_by_and_by() {
     c.show();
     c.check(
         "1 partition(s) return to their preferred leader
-        a-0 led by 1 in 2/3 of 1,2 isr 2,1
+        a-0 led by 1 in 2/4 of 1,2 isr 2,1
         a-1 led by 2 in 1/1 of 1,2 isr 2
         a-2 led by 2 in 0/1 of 2,1 isr 2",
     );

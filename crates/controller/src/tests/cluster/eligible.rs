@@ -9,7 +9,6 @@ use super::*;
 /// Topic `a` on three brokers, two of which have to be in sync.
 fn cluster(durability: &str) -> Cluster {
     let mut c = Cluster::new(3, &[("min.insync.replicas", "2"), ("ottla.durability", durability)]);
-    c.keep_eligible();
     c.script.create(vec![assigned("a", &[(0, &[1, 2, 3])])], false);
     c.script.text.clear();
     c
@@ -19,6 +18,7 @@ fn cluster(durability: &str) -> Cluster {
 fn a_move_keeps_a_leader_that_has_yielded_until_enough_replicas_have_its_records() {
     let mut c = cluster("durable");
     c.set_level(OTTLA_FEATURE_LEVEL);
+    c.script.leaders_answer = false;
     c.admit(4, 1);
     c.beat(4);
     c.reassign("a", Some(&[4, 2, 3]));
@@ -125,7 +125,7 @@ fn the_last_in_sync_yields_to_who_is_eligible_when_it_comes_back_without_its_log
     c.beat(2);
     c.script.text.clear();
     c.show();
-    c.check("a-0 led by 2 in 4/5 of 1,2,3 isr 2");
+    c.check("a-0 led by 2 in 4/6 of 1,2,3 isr 2");
 }
 
 #[test]
@@ -186,8 +186,8 @@ fn who_is_eligible_does_not_go_while_a_partition_waits_for_it() {
         reassign NONE
         a-0 led by -1 in 1/6 of 1,2,3,4 isr 1 eligible 4 last eligible 1 adding 4 removing 2,3,4
         beat 4 NONE
-        isr NEW_LEADER_ELECTED
-        a-0 led by 1 in 3/8 of 1 isr 1",
+        isr NONE
+        a-0 led by 1 in 3/9 of 1 isr 1",
     );
 }
 
@@ -233,8 +233,8 @@ fn a_move_does_not_end_with_fewer_complete_replicas_than_have_to_be_in_sync() {
     c.check(
         "isr NONE
         a-0 led by 1 in 0/3 of 4,2,3,1 isr 1,4 adding 4 removing 1
-        isr NEW_LEADER_ELECTED
-        a-0 led by 4 in 1/4 of 4,2,3 isr 4,3",
+        isr NONE
+        a-0 led by 4 in 1/5 of 4,2,3 isr 4,3",
     );
 }
 
@@ -319,34 +319,19 @@ fn who_is_eligible_is_waited_for_also_when_fewer_have_to_be_in_sync() {
 }
 
 #[test]
-fn who_may_have_in_memory_what_is_to_be_on_disk_is_not_eligible() {
+fn a_topic_that_becomes_durable_is_noted_with_its_brokers() {
     const TOPIC: i8 = 2;
     const BROKER: i8 = 4;
+    let noted = |c: &Cluster| c.script.image().broker(BrokerId(2)).unwrap().formerly_replicated_topics.len();
     let mut c = cluster("replicated");
     c.script.create(vec![assigned("b", &[(0, &[1, 2, 3])])], false);
-    c.isr("a", &[1]);
-    c.isr("b", &[1]);
-    c.script.text.clear();
     c.script.alter(TOPIC, "a", &[("ottla.durability", 0, Some("durable"))]);
-    c.show();
-    // The default does not affect topics with values of their own.
+    assert_eq!(noted(&c), 1);
     c.script.alter(TOPIC, "b", &[("ottla.durability", 0, Some("replicated"))]);
     c.script.alter(BROKER, "", &[("ottla.durability", 0, Some("durable"))]);
-    c.show();
+    assert_eq!(noted(&c), 1, "the default does not affect topics with values of their own");
     c.script.alter(TOPIC, "b", &[("ottla.durability", 1, None)]);
-    c.show();
-    c.check(
-        "2 'a' NONE
-        a-0 led by 1 in 0/2 of 1,2,3 isr 1 last eligible 2,3
-        b-0 led by 1 in 0/1 of 1,2,3 isr 1 eligible 2,3
-        2 'b' NONE
-        4 '' NONE
-        a-0 led by 1 in 0/2 of 1,2,3 isr 1 last eligible 2,3
-        b-0 led by 1 in 0/1 of 1,2,3 isr 1 eligible 2,3
-        2 'b' NONE
-        a-0 led by 1 in 0/2 of 1,2,3 isr 1 last eligible 2,3
-        b-0 led by 1 in 0/2 of 1,2,3 isr 1 last eligible 2,3",
-    );
+    assert_eq!(noted(&c), 2);
 }
 
 #[test]
@@ -428,18 +413,8 @@ fn who_had_no_room_stays_eligible_unless_its_directory_may_be_gone() {
 }
 
 #[test]
-fn a_cluster_at_an_older_feature_level_has_no_eligible_replicas() {
-    let mut c = Cluster::new(2, &[("min.insync.replicas", "2")]);
-    c.script.create(vec![assigned("a", &[(0, &[1, 2])])], false);
-    c.isr("a", &[1]);
-    c.show();
-    c.check("a NONE\nisr NONE\na-0 led by 1 in 0/1 of 1,2 isr 1");
-}
-
-#[test]
 fn internal_topics_have_eligible_replicas_and_are_durable_whatever_the_default() {
     let mut c = Cluster::new(3, &[("min.insync.replicas", "2"), ("ottla.durability", "replicated")]);
-    c.keep_eligible();
     c.script.create(vec![assigned(OFFSETS_TOPIC, &[(0, &[1, 2, 3])])], false);
     [3, 2, 1].into_iter().for_each(|id| c.kill(id));
     c.admit(2, 2);

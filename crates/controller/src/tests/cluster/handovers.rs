@@ -1,6 +1,5 @@
 //! A leader that is alive names its successor itself.
 
-use ottla_cluster::features::HANDOVER_LEVEL;
 use ottla_cluster::image::FULL_DIRECTORY;
 use ottla_cluster::timeouts::{LEAVING_OVERDUE_MS, SILENCE_MS};
 
@@ -9,7 +8,7 @@ use super::*;
 impl Cluster {
     fn with_handovers(count: i32, replicas: &[i32]) -> Self {
         let mut c = Self::with_topic(count, replicas);
-        c.set_level(HANDOVER_LEVEL);
+        c.script.leaders_answer = false;
         c.script.alter(2, "a", &[("min.insync.replicas", 0, Some("2"))]);
         c
     }
@@ -57,14 +56,6 @@ fn a_stop_does_not_wait_until_the_long_session_of_a_stalled_broker_expires() {
     c.pass(2 * SILENCE_MS + 1, &[2]);
     c.ask_to_stop(1);
     c.check_said("may stop");
-}
-
-#[test]
-fn below_the_level_a_leader_is_replaced_at_once() {
-    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
-    c.set_level(HANDOVER_LEVEL - 1);
-    c.ask_to_stop(1);
-    c.check_partition(2, "isr 2,3");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_cluster::features::{COORDINATOR_FEATURE, HANDOVER_LEVEL};
+use ottla_cluster::features::COORDINATOR_FEATURE;
 use ottla_cluster::image::PartitionImage;
 use ottla_protocol::generated::broker_heartbeat::UnreachedBroker;
 use ottla_protocol::generated::broker_registration::Feature;
@@ -70,7 +70,7 @@ impl World {
             c.admit_as(&request);
             c.beat(id);
         }
-        c.set_level(HANDOVER_LEVEL);
+        c.script.leaders_answer = false;
         let assignment: Vec<(i32, &[i32])> = (0..).zip(layout.partitions.iter().copied()).collect();
         for (number, replicas) in assignment {
             c.script.create(vec![assigned(&format!("t{number}"), &[(0, replicas)])], false);

@@ -1,6 +1,6 @@
 //! Brokers that cannot reach each other. A link is written as (from, to).
 
-use ottla_cluster::features::BROKEN_LINKS_LEVEL;
+use ottla_cluster::image::{Degradation, DegradationCause};
 use ottla_protocol::generated::broker_heartbeat::UnreachedBroker;
 
 use super::*;
@@ -17,7 +17,6 @@ fn add_links(request: &mut BrokerHeartbeatRequest, links: &[(i32, i32)], duratio
 impl Cluster {
     fn with_links(count: i32, replicas: &[i32]) -> Self {
         let mut c = Self::with_topic(count, replicas);
-        c.set_level(BROKEN_LINKS_LEVEL);
         c.use_all_links(count);
         c
     }
@@ -38,12 +37,37 @@ impl Cluster {
 
 #[test]
 fn the_broker_that_explains_the_failures_is_degraded_until_its_links_have_worked_for_a_while() {
-    for links in [TO_FIRST, &[(1, 2), (1, 3)], &[(2, 1)], &[(1, 2), (3, 1)]] {
+    // It may return to the ISR if it reaches the new leader.
+    for (links, leader, lists) in [
+        (TO_FIRST, 2, "isr 2,3 returning 1"),
+        (&[(1, 2), (1, 3)], 2, "isr 2,3 degraded 1"),
+        (&[(2, 1)], 2, "isr 2,3 returning 1"),
+        (&[(1, 2), (3, 1)], 3, "isr 2,3 returning 1"),
+    ] {
         let mut c = Cluster::with_links(3, &[1, 2, 3]);
         assert_eq!(c.cut(3, links), [1], "{links:?}");
-        c.check_partition(2, "isr 2,3 degraded 1");
+        c.check_partition(leader, lists);
         assert_eq!([c.cut(40, links), c.cut(29, &[])], [[1], [1]]);
         assert_eq!(c.cut(2, &[]), NOBODY);
+    }
+}
+
+/// Records of feature level 12 name one link in the cause, and list none.
+#[test]
+fn a_degradation_without_a_list_of_links_gets_one_or_ends() {
+    for (links, degraded) in [(TO_FIRST, &[1][..]), (&[], &[])] {
+        let mut c = Cluster::with_links(3, &[1, 2, 3]);
+        assert_eq!(c.cut(3, TO_FIRST), [1]);
+        let broker = c.script.image().broker(BrokerId(1)).unwrap();
+        let mut condition = broker.condition.clone();
+        condition.broken_links.clear();
+        let record = condition.record(broker);
+        c.script.commit(vec![record]);
+        c.soft_state = SoftState::new(c.script.image(), &c.script.settings, c.now_ms);
+        assert_eq!(c.cut(1, links), [1]);
+        c.check_partition(2, "isr 2,3 degraded 1");
+        assert_eq!(c.cut(32, links), degraded);
+        assert_eq!(c.script.image().broker(BrokerId(1)).unwrap().condition.broken_links.len(), links.len());
     }
 }
 
@@ -56,13 +80,22 @@ fn one_end_of_a_link_is_kept_until_another_broker_explains_more() {
     assert_eq!([c.cut(40, &[(1, 2), (2, 1)]), c.cut(5, &[(1, 2)])], [[1], [1]]);
     assert_eq!(c.cut(3, &[(1, 2), (3, 2)]), [2]);
     c.isr("a", &[2, 3, 1]);
-    c.check_partition(3, "isr 3,1 degraded 2");
+    c.check_partition(3, "isr 2,3,1");
 }
 
 #[test]
-fn of_two_degraded_replicas_the_one_whose_link_is_within_the_partition_leaves() {
+fn of_two_degraded_replicas_without_lists_of_links_the_one_whose_cause_names_the_leader_leaves() {
     let mut c = Cluster::with_links(5, &[5, 4, 3]);
-    assert_eq!(c.cut(3, &[(1, 4), (2, 4), (4, 2), (3, 5), (5, 3), (5, 2)]), [4, 5]);
+    c.script.decide(|controller, _| {
+        let mut records = Vec::new();
+        for (id, peer) in [(4, 1), (5, 3)] {
+            let cause = DegradationCause::UnreachableFrom(BrokerId(peer));
+            let degradation = Some(Degradation { since_ms: 0, cause, recovery_ms: 0, isr_min: 0 });
+            records.extend(controller.change_condition(BrokerId(id), |it| it.degradation = degradation));
+        }
+        records.extend(controller.apply_conditions());
+        Outcome { records, response: () }
+    });
     c.check_partition(3, "isr 4,3 degraded 5");
 }
 
@@ -111,7 +144,7 @@ fn a_broken_link_and_a_slow_broker_are_both_avoided_also_after_the_failure_of_an
     };
     assert_eq!(c.report(10, both), [1, 2]);
     c.kill(4);
-    c.check_partition(3, "isr 3,5 degraded 1,2");
+    c.check_partition(3, "isr 3,5 degraded 2 returning 1");
     c.kill(1);
     assert_eq!(c.cut(0, &[]), [2]);
     assert_eq!(c.cut(3, &[(3, 5)]), [5]);
@@ -130,12 +163,6 @@ fn a_broker_that_sends_no_heartbeats_is_left_to_fencing() {
     }
     assert_eq!(c.cut(2, &[]), NOBODY);
     c.check_partition(1, "isr 1,2,3");
-}
-
-#[test]
-fn no_broker_is_degraded_without_a_healthy_half_or_before_the_upgrade_is_finalized() {
-    assert_eq!(Cluster::with_links(3, &[1, 2, 3]).cut(5, &[(1, 2), (2, 3), (3, 1)]), NOBODY);
-    assert_eq!(Cluster::with_conditions(3, &[1, 2, 3]).cut(5, TO_FIRST), NOBODY);
 }
 
 #[test]

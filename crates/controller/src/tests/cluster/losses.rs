@@ -1,15 +1,12 @@
 //! Accepted losses of committed records, and leaders that yield to a follower because of a loss that nobody has accepted.
 
-use ottla_cluster::features::DISK_CHECKS_LEVEL;
 use ottla_cluster::image::{FULL_DIRECTORY, LOST_DIRECTORY, OFFLINE_LOG_DIRECTORY};
 
 use super::*;
 
 /// Topic `a` on three brokers, of which only broker 1 is in sync.
-fn led_alone(feature_level: i16, settings: &[(&str, &str)]) -> Cluster {
+fn led_alone(settings: &[(&str, &str)]) -> Cluster {
     let mut c = Cluster::new(3, settings);
-    let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
-    c.script.commit(vec![level.into()]);
     c.script.create(vec![assigned("a", &[(0, &[1, 2, 3])])], false);
     c.isr("a", &[1]);
     c.script.text.clear();
@@ -24,7 +21,7 @@ fn epochs(c: &Cluster) -> (i32, i32, i32) {
 
 #[test]
 fn a_leader_yields_to_a_follower_and_is_not_eligible_afterwards() {
-    let mut c = led_alone(DISK_CHECKS_LEVEL, &[("min.insync.replicas", "2")]);
+    let mut c = led_alone(&[("min.insync.replicas", "2")]);
     c.isr("a", &[2, 3]);
     c.isr("a", &[3]);
     c.show();
@@ -37,30 +34,25 @@ fn a_leader_yields_to_a_follower_and_is_not_eligible_afterwards() {
 }
 
 #[test]
-fn a_leader_cannot_yield_to_a_fenced_broker_or_below_the_feature_level() {
-    let mut c = led_alone(DISK_CHECKS_LEVEL, &[]);
+fn a_leader_cannot_yield_to_a_fenced_broker() {
+    let mut c = led_alone(&[]);
     c.kill(3);
     c.script.text.clear();
     c.isr("a", &[3]);
     c.check("isr INELIGIBLE_REPLICA");
-    let mut c = led_alone(DISK_CHECKS_LEVEL - 1, &[]);
-    c.isr("a", &[3]);
-    c.check("isr INVALID_REQUEST");
 }
 
 #[test]
-fn an_unclean_election_is_an_accepted_loss_from_the_feature_level_on() {
-    for (level, loss_epoch) in [(DISK_CHECKS_LEVEL - 1, 0), (DISK_CHECKS_LEVEL, 1)] {
-        let mut c = led_alone(level, &[("unclean.leader.election.enable", "true")]);
-        c.kill(1);
-        assert_eq!(epochs(&c), (2, 1, loss_epoch));
-    }
+fn an_unclean_election_is_an_accepted_loss() {
+    let mut c = led_alone(&[("unclean.leader.election.enable", "true")]);
+    c.kill(1);
+    assert_eq!(epochs(&c), (2, 1, 1));
 }
 
 #[test]
 fn the_crash_of_the_last_in_sync_replica_is_an_accepted_loss_only_if_records_were_in_memory() {
     for (durability, loss_epoch) in [("durable", 0), ("replicated", 2)] {
-        let mut c = led_alone(DISK_CHECKS_LEVEL, &[("ottla.durability", durability)]);
+        let mut c = led_alone(&[("ottla.durability", durability)]);
         c.kill(1);
         c.admit(1, 2);
         c.beat(1);
@@ -70,8 +62,7 @@ fn the_crash_of_the_last_in_sync_replica_is_an_accepted_loss_only_if_records_wer
 
 #[test]
 fn the_first_crash_after_a_topic_has_become_durable_may_have_lost_records() {
-    let mut c =
-        led_alone(DISK_CHECKS_LEVEL, &[("min.insync.replicas", "2"), ("ottla.durability", "replicated")]);
+    let mut c = led_alone(&[("min.insync.replicas", "2"), ("ottla.durability", "replicated")]);
     c.script.alter(2, "a", &[("ottla.durability", 0, Some("durable"))]);
     // A repeated registration is no restart.
     c.admit(1, 1);
@@ -105,7 +96,7 @@ fn report_from(c: &mut Cluster, id: i32, directory: Uuid) -> bool {
 
 #[test]
 fn only_an_operator_replaces_a_last_in_sync_replica_that_cannot_open_its_log() {
-    let mut c = led_alone(DISK_CHECKS_LEVEL, &[("unclean.leader.election.enable", "true")]);
+    let mut c = led_alone(&[("unclean.leader.election.enable", "true")]);
     assert!(report(&mut c, OFFLINE_LOG_DIRECTORY));
     [2, 3].into_iter().for_each(|id| c.kill(id));
     c.elect(1, None);
@@ -119,7 +110,7 @@ fn only_an_operator_replaces_a_last_in_sync_replica_that_cannot_open_its_log() {
 
 #[test]
 fn a_leader_that_serves_again_is_not_replaced_by_an_unclean_election() {
-    let mut c = led_alone(DISK_CHECKS_LEVEL, &[]);
+    let mut c = led_alone(&[]);
     let own = c.script.image().topic_by_name("a").unwrap().partitions[0].directory_on(BrokerId(1));
     for directory in [own, LOST_DIRECTORY] {
         assert!(report(&mut c, OFFLINE_LOG_DIRECTORY) && !report(&mut c, directory));
@@ -130,7 +121,7 @@ fn a_leader_that_serves_again_is_not_replaced_by_an_unclean_election() {
 
 #[test]
 fn a_single_broker_that_restarts_is_no_longer_an_offline_leader() {
-    let mut c = led_alone(DISK_CHECKS_LEVEL, &[]);
+    let mut c = led_alone(&[]);
     assert!(report(&mut c, OFFLINE_LOG_DIRECTORY));
     let request = BrokerRegistrationRequest { incarnation_id: Uuid([9; 16]), ..registration(1, c.epoch(1)) };
     c.script.decide(|controller, context| controller.register_broker(&request, context));
@@ -149,7 +140,7 @@ fn wipe(c: &mut Cluster, id: i32) {
 #[test]
 fn an_unclean_election_passes_over_a_wiped_last_in_sync_replica() {
     for directory in [LOST_DIRECTORY, FULL_DIRECTORY] {
-        let mut c = led_alone(DISK_CHECKS_LEVEL, &[]);
+        let mut c = led_alone(&[]);
         report_from(&mut c, 2, directory);
         report_from(&mut c, 3, directory);
         wipe(&mut c, 1);
@@ -162,7 +153,7 @@ fn an_unclean_election_passes_over_a_wiped_last_in_sync_replica() {
 #[test]
 fn an_unclean_election_prefers_a_damaged_replica_to_a_wiped_follower() {
     for (is_automatic, leader) in [("true", 3), ("false", -1)] {
-        let mut c = led_alone(DISK_CHECKS_LEVEL, &[("unclean.leader.election.enable", is_automatic)]);
+        let mut c = led_alone(&[("unclean.leader.election.enable", is_automatic)]);
         wipe(&mut c, 2);
         report_from(&mut c, 3, LOST_DIRECTORY);
         c.kill(1);

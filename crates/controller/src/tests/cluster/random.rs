@@ -1,6 +1,5 @@
 //! Random events for brokers and partitions. After every step the metadata must be consistent, and nothing that was in sync may be lost.
 
-use ottla_cluster::features::HANDOVER_LEVEL;
 use proptest::prelude::*;
 
 use super::*;
@@ -49,7 +48,6 @@ struct World {
 impl World {
     fn new() -> Self {
         let mut c = Cluster::new(BROKERS, &[("min.insync.replicas", "2")]);
-        c.keep_eligible();
         let made = [&[1, 2, 3][..], &[2, 3], &[4]];
         let mut topics: Vec<_> =
             TOPICS.iter().zip(made).map(|(name, replicas)| assigned(name, &[(0, replicas)])).collect();
@@ -167,7 +165,7 @@ proptest! {
         steps in prop::collection::vec((step(false), any::<bool>()), 1..80),
     ) {
         let mut world = World::new();
-        world.c.set_level(HANDOVER_LEVEL);
+        world.c.script.leaders_answer = false;
         for (step, leaders_answer) in &steps {
             // A leader that proposes an ISR without itself gives up its records.
             let yields = matches!(step, Step::Isr { members, .. } if members.count_ones() == 1);

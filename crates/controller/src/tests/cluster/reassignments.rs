@@ -18,8 +18,8 @@ fn a_partition_moves_when_the_new_replicas_are_in_sync() {
         "reassign NONE
         a-0 led by 1 in 0/1 of 3,4,1,2 isr 1,2 adding 3,4 removing 1,2
         isr NONE
-        isr NEW_LEADER_ELECTED
-        a-0 led by 3 in 1/3 of 3,4 isr 3,4",
+        isr NONE
+        a-0 led by 3 in 1/4 of 3,4 isr 3,4",
     );
     // Fewer replicas, more replicas, and another order.
     c.reassign("a", Some(&[4]));
@@ -32,7 +32,7 @@ fn a_partition_moves_when_the_new_replicas_are_in_sync() {
         reassign NONE
         isr NONE
         reassign NONE
-        a-0 led by 4 in 2/7 of 5,4 isr 4,5",
+        a-0 led by 4 in 2/9 of 5,4 isr 4,5",
     );
 }
 
@@ -50,9 +50,9 @@ fn a_move_that_is_asked_for_twice_changes_nothing_the_second_time() {
         "reassign NONE
         reassign NONE
         a-0 led by 1 in 0/1 of 3,4,1,2 isr 1,2 adding 3,4 removing 1,2
-        isr NEW_LEADER_ELECTED
+        isr NONE
         reassign NONE
-        a-0 led by 3 in 1/2 of 3,4 isr 3,4",
+        a-0 led by 3 in 1/3 of 3,4 isr 3,4",
     );
 }
 
@@ -88,7 +88,7 @@ fn a_move_is_taken_back() {
         reassign NONE
         a-0 led by 1 in 1/3 of 1,2 isr 1,2",
     );
-    // Only a new replica is in sync: cancelling the reassignment would lose records.
+    // Only a new replica is in sync: cancelling the reassignment would lose records. It keeps leading until an old one has caught up.
     c.reassign("a", Some(&[3, 4]));
     c.isr("a", &[1, 3]);
     c.kill(1);
@@ -105,7 +105,7 @@ fn a_move_is_taken_back() {
         a-0 led by 3 in 2/6 of 3,4,1,2 isr 3 adding 3,4 removing 1,2
         2 'a' NONE
         reassign NONE
-        a-0 led by 2 in 3/7 of 1,2 isr 2 recovering",
+        a-0 led by 3 in 3/7 of 1,2,3 isr 3 adding 3 removing 3",
     );
 }
 
@@ -186,8 +186,8 @@ fn what_goes_stays_until_fewer_replicas_are_all_in_sync() {
     c.check(
         "broker 2 is fenced: its session expired
         reassign NONE
-        isr NEW_LEADER_ELECTED
-        a-0 led by 3 in 2/6 of 2,3 isr 3",
+        isr NONE
+        a-0 led by 3 in 2/7 of 2,3 isr 3",
     );
 }
 

@@ -1,19 +1,16 @@
 //! Log directories that were restored from an old copy.
 
-use ottla_cluster::features::DISK_CHECKS_LEVEL;
 use ottla_protocol::generated::broker_registration::DirectoryEpoch;
 
 use super::*;
 
 /// Topic `a` on three brokers, two of which have to be in sync. Each broker has stored its epoch in its directory.
-fn cluster(feature_level: i16) -> Cluster {
-    cluster_with(feature_level, "durable")
+fn cluster() -> Cluster {
+    cluster_with("durable")
 }
 
-fn cluster_with(feature_level: i16, durability: &str) -> Cluster {
+fn cluster_with(durability: &str) -> Cluster {
     let mut c = Cluster::new(3, &[("min.insync.replicas", "2"), ("ottla.durability", durability)]);
-    let level = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
-    c.script.commit(vec![level.into()]);
     (1..=3).for_each(|id| serve(&mut c, id));
     c.script.create(vec![assigned("a", &[(0, &[1, 2, 3])])], false);
     c
@@ -51,15 +48,15 @@ fn state(c: &Cluster) -> (i32, Vec<i32>, Vec<i32>) {
 }
 
 /// All brokers fail, so that 1 is the last in sync and 2 is eligible.
-fn stopped(feature_level: i16) -> Cluster {
-    let mut c = cluster(feature_level);
+fn stopped() -> Cluster {
+    let mut c = cluster();
     [3, 2, 1].into_iter().for_each(|id| c.kill(id));
     c
 }
 
 #[test]
 fn the_last_in_sync_replica_in_a_stale_directory_waits_for_an_eligible_one() {
-    let mut c = stopped(DISK_CHECKS_LEVEL);
+    let mut c = stopped();
     let (old, current) = (c.epoch(1) - 1, c.epoch(2));
     restart(&mut c, 1, Some(old));
     // It crashes after it has stored the new epoch, so that its directory no longer looks stale.
@@ -74,7 +71,7 @@ fn the_last_in_sync_replica_in_a_stale_directory_waits_for_an_eligible_one() {
 
 #[test]
 fn a_replica_that_has_crashed_with_records_in_memory_is_preferred_to_a_stale_one() {
-    let mut c = cluster_with(DISK_CHECKS_LEVEL, "replicated");
+    let mut c = cluster_with("replicated");
     [3, 2, 1].into_iter().for_each(|id| c.kill(id));
     let (old, current) = (c.epoch(1) - 1, c.epoch(2));
     restart(&mut c, 1, Some(old));
@@ -87,7 +84,7 @@ fn a_replica_that_has_crashed_with_records_in_memory_is_preferred_to_a_stale_one
 
 #[test]
 fn a_replica_in_a_stale_directory_is_not_eligible() {
-    let mut c = stopped(DISK_CHECKS_LEVEL);
+    let mut c = stopped();
     let old = c.epoch(2) - 1;
     restart(&mut c, 2, Some(old));
     serve(&mut c, 2);
@@ -96,7 +93,7 @@ fn a_replica_in_a_stale_directory_is_not_eligible() {
 
 #[test]
 fn a_sole_replica_in_a_stale_directory_leads() {
-    let mut c = cluster(DISK_CHECKS_LEVEL);
+    let mut c = cluster();
     c.script.create(vec![assigned("sole", &[(0, &[1])])], false);
     let old = c.epoch(1) - 1;
     restart(&mut c, 1, Some(old));
@@ -125,7 +122,7 @@ fn a_directory_that_has_lost_nothing_is_not_stale() {
         }),
     ];
     for (what, run) in runs {
-        let mut c = stopped(DISK_CHECKS_LEVEL);
+        let mut c = stopped();
         let epoch = c.epoch(1);
         let stored = run(&mut c, epoch);
         restart(&mut c, 1, stored);
@@ -136,7 +133,7 @@ fn a_directory_that_has_lost_nothing_is_not_stale() {
 
 #[test]
 fn the_epoch_of_a_directory_is_kept_while_the_broker_runs_without_it() {
-    let mut c = stopped(DISK_CHECKS_LEVEL);
+    let mut c = stopped();
     let (epoch, other) = (c.epoch(1), vec![Uuid([99; 16])]);
     let incarnation_id = Uuid([9; 16]);
     c.admit_as(&BrokerRegistrationRequest { incarnation_id, log_dirs: other.clone(), ..registration(1, -1) });
@@ -147,10 +144,4 @@ fn the_epoch_of_a_directory_is_kept_while_the_broker_runs_without_it() {
         crate::stale_directories(broker, &[stored])
     };
     assert_eq!([stale(epoch), stale(epoch - 1)], [vec![], vec![directory(1)]]);
-}
-
-#[test]
-fn directory_epochs_are_not_recorded_before_their_level() {
-    let c = cluster(DISK_CHECKS_LEVEL - 1);
-    assert!(c.script.image().brokers().all(|broker| broker.directory_epochs.is_empty()));
 }

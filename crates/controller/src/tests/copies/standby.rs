@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use ottla_cluster::copy_action::CopyAction;
-use ottla_cluster::features::STANDBY_LEVEL;
 use ottla_cluster::image::Resource;
 use ottla_cluster::limits::{SHARED_NOTE_NAME_BYTES_MAX, SHARED_NOTES_BYTES_MAX, SHARED_NOTES_MAX};
 use ottla_protocol::generated::alter_copies::WantedNote;
@@ -29,7 +28,7 @@ impl Script {
 
 #[test]
 fn only_the_holder_of_all_its_topics_stores_a_round_which_outlasts_the_opening() {
-    let mut s = at_level(STANDBY_LEVEL);
+    let mut s = with_topics();
     s.check_copies(
         r#"> claim a
         closed "there" 1 b"" []
@@ -64,7 +63,7 @@ fn only_the_holder_of_all_its_topics_stores_a_round_which_outlasts_the_opening()
 
 #[test]
 fn a_round_is_one_record_with_the_ends_that_have_moved() {
-    let mut s = at_level(STANDBY_LEVEL);
+    let mut s = with_topics();
     s.run_copies("claim a,b");
     s.run_copies("round a,b time=10 ends=4");
     let topics = [("a", 4), ("b", 5)].map(|(name, end)| WantedCopy {
@@ -87,7 +86,7 @@ fn a_round_is_one_record_with_the_ends_that_have_moved() {
 #[test]
 fn shared_notes_are_replaced_removed_and_bounded() {
     use CopyAction::{Claim, Describe, Round};
-    let mut s = at_level(STANDBY_LEVEL);
+    let mut s = with_topics();
     s.share(Round, &[("x", "1"), ("y", "2")]).unwrap();
     s.share(Round, &[("x", ""), ("y", "3")]).unwrap();
     assert_eq!(s.share(Describe, &[("y", ""), ("x", "ignored")]).unwrap(), ["3", ""]);
@@ -111,20 +110,8 @@ fn shared_notes_are_replaced_removed_and_bounded() {
 }
 
 #[test]
-fn below_the_level_nothing_new_is_written() {
-    let mut s = at_level(STANDBY_LEVEL - 1);
-    for action in ["round", "seal", "reclaim", "replace"] {
-        let text = "UNSUPPORTED_VERSION: A standby needs ottla.version 10: upgrade all nodes, then run `ottla cluster upgrade`.";
-        s.assert_copies_begin(&format!("{action} a"), text);
-    }
-    assert_eq!(s.share(CopyAction::Describe, &[("x", "")]).unwrap(), [""]);
-    s.run_copies("claim b");
-    s.check_copies("> open b ends=3 note=forks\nopen \"there\" 1 b\"\" [3]");
-}
-
-#[test]
 fn a_sealed_topic_is_released_as_it_was_or_reclaimed() {
-    let mut s = at_level(STANDBY_LEVEL);
+    let mut s = with_topics();
     s.check_copies(
         r#"> seal b
         closed "" 1 b"" [] sealed
@@ -176,7 +163,7 @@ fn a_sealed_topic_is_released_as_it_was_or_reclaimed() {
 
 #[test]
 fn a_sealed_topic_is_replaced_in_one_decision_by_a_closed_one_like_it() {
-    let mut s = at_level(STANDBY_LEVEL);
+    let mut s = with_topics();
     s.register(2, -1);
     let protected =
         with(with(topic("p", 2, 2), "ottla.deletion.protection", Some("true")), "retention.ms", Some("5"));

@@ -1,23 +1,10 @@
 //! Holders, problems, and the changes that only a copy's holder may make.
 
-use ottla_cluster::features::{COPY_STATUS_LEVEL, PENDING_GROUPS_LEVEL, STANDBY_LEVEL};
-
 use super::*;
 
 #[test]
-fn below_its_level_no_holder_is_stored_and_nothing_is_refused() {
-    let mut s = at_level(STANDBY_LEVEL);
-    s.run_copies("claim a holder=7 time=5");
-    assert_eq!(s.image.topic_by_name("a").unwrap().copy_status, Default::default());
-    s.assert_copies_begin("report a holder=7", "UNSUPPORTED_VERSION");
-    s.assert_copies_begin("replace a partitions=1", "PRODUCER_FENCED");
-    s.grow("a", 3, None);
-    s.check("a NONE");
-}
-
-#[test]
 fn problems_outlast_their_mirror_and_end_with_the_opening() {
-    let mut s = at_level(COPY_STATUS_LEVEL);
+    let mut s = with_topics();
     let problems = |s: &Script, now_ms| {
         Vec::from_iter(
             s.image.copy_problems(now_ms).iter().map(|it| format!("{} {}", it.topic, it.kind.name())),
@@ -43,7 +30,7 @@ fn problems_outlast_their_mirror_and_end_with_the_opening() {
 
 #[test]
 fn the_holder_grows_replaces_and_discards_a_copy_but_discards_no_protected_one() {
-    let mut s = at_level(COPY_STATUS_LEVEL);
+    let mut s = with_topics();
     s.alter(2, "b", &[("ottla.deletion.protection", 0, Some("true"))]);
     s.run_copies("claim a,b holder=7");
     s.grow("a", 5, None);
@@ -63,8 +50,7 @@ fn groups_wait_from_a_claim_until_the_next_claim_or_the_opening() {
         ["g", "h", "i"].into_iter().filter(|id| topic.copy_awaited_by(id).is_some()).collect::<String>()
     };
     assert_eq!(group_hash("123456789").cast_unsigned(), 0xe306_9283, "the hashes are stored");
-    assert_eq!(waiting(&mut at_level(PENDING_GROUPS_LEVEL - 1), "claim b groups=g"), "");
-    let mut s = at_level(PENDING_GROUPS_LEVEL);
+    let mut s = with_topics();
     for (event, expected) in [
         ("claim b groups=g,h", "gh"),
         ("note b note=cuts", "gh"),
