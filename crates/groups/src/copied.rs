@@ -9,7 +9,6 @@
 
 use ottla_cluster::image::{CopyStage, MetadataImage, TopicCopy};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::offset_commit::OffsetCommitRequest;
 use ottla_protocol::generated::offset_fetch::OffsetFetchResponseGroup;
 use ottla_protocol::ids::{LeaderEpoch, Uuid};
 
@@ -40,15 +39,6 @@ impl GroupShard {
             }
         }
     }
-}
-
-/// Whether an OffsetCommit stands for CommitCopiedOffsets, which older versions of `ottla migrate` and `ottla restore` do not know.
-pub(super) fn is_marked(request: &OffsetCommitRequest) -> bool {
-    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.all(|partition| partition.committed_leader_epoch == LeaderEpoch::COPIED.0)
-        && request.generation_id_or_member_epoch < 0
-        && request.member_id.is_empty()
-        && request.group_instance_id.is_none()
 }
 
 /// Only closed topics take copied positions. `topic_id` is the one that they would be stored with: those of a topic that has just been

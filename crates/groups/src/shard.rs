@@ -29,7 +29,7 @@ use super::timers::{Timer, Timers};
 use super::transactions::Transactions;
 use super::{
     Action, Activity, Client, Event, GroupConfig, Machine, Now, Refusal, ReplayError, Replayed, Reply,
-    Request, RequestId, StoreError, StoreId, copied, leave,
+    Request, RequestId, StoreError, StoreId, leave,
 };
 
 /// From this version on OffsetCommit distinguishes a group that does not exist from a wrong generation.
@@ -381,7 +381,7 @@ impl Machine for GroupShard {
             Request::ShareHeartbeat(request) => self.share_heartbeat(now, request_id, client, &request, out),
             Request::ShareTask { group_id, task } => self.share_task(now, request_id, &group_id, task, out),
             Request::Commit { ref request, version } => {
-                let (producer, is_copy) = (None, copied::is_marked(request));
+                let (producer, is_copy) = (None, false);
                 self.commit(
                     now,
                     &CommitRequest { request_id, client, request, version, producer, is_copy },

@@ -7,7 +7,7 @@
 //!
 //! A heartbeat takes these steps:
 //!
-//! 1. The broker's handler checks the feature level and the permissions, and matches a regular expression
+//! 1. The broker's handler checks the permissions, and matches a regular expression
 //!    outside of the shard's lock.
 //! 2. `ModernGroup` admits the member, computes the target assignment if the group's epoch has risen, and
 //!    moves the member towards it: an exclusive item is assigned only after its owner has revoked it. A

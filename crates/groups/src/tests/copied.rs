@@ -207,24 +207,12 @@ fn members_of_the_consumer_protocol_do_the_same() {
 }
 
 #[test]
-fn an_offset_commit_with_the_mark_stores_copied_positions() {
+fn a_client_cannot_mark_its_offset_as_copied() {
     check(
         "
-        > commit g of=t-0:1@-2,t-1:1@-2
-        store g t-0:1@-2
-        store g t-1:1@-2
-        #1 commit t-0:NONE t-1:NONE
-        > commit g of=t-1:2
-        store g t-1:2
-        #2 commit t-1:NONE
-        > join g as=a v=3
-        #3 join gen=1 range id=a leader=a a(t)
-        > commit g of=t-0:3@-2,t-1:3@-2
-        store g t-0:3@-2
-        #4 commit t-0:NONE t-1:NONE
-        > fetch g
-        t-0:3
-        t-1:2
+        > commit g of=t-0:1@-2
+        store g t-0:1
+        #1 commit t-0:NONE
         ",
     );
 }

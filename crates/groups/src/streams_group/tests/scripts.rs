@@ -56,7 +56,8 @@ fn run(fixture: &mut Fixture, verb: &str, words: &Words<'_>, endpoints_epoch: i3
                 Err(refusal) => return vec![format!("{} {}", refusal.code.name(), refusal.message.unwrap())],
             }
         }
-        "commit" => drop(fixture.send(commit(words))),
+        "commit" => drop(fixture.send(Request::Commit { request: commit(words), version: 9 })),
+        "commit-copied" => drop(fixture.send(Request::CommitCopied(commit(words)))),
         "close" => {
             let topic_id = fixture.image.topic_by_name(words.subject).unwrap().id;
             fixture.apply(TopicCopyRecord {
@@ -129,14 +130,13 @@ fn request(verb: &str, words: &Words<'_>, endpoints_epoch: i32) -> StreamsGroupH
     }
 }
 
-fn commit(words: &Words<'_>) -> Request {
+fn commit(words: &Words<'_>) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition {
         partition_index: words.number("partition", 0),
         committed_offset: words.number("offset", 0),
-        committed_leader_epoch: words.number("leader-epoch", -1),
         ..Default::default()
     };
-    let request = OffsetCommitRequest {
+    OffsetCommitRequest {
         group_id: GROUP.into(),
         member_id: words.subject.into(),
         generation_id_or_member_epoch: words.number("epoch", 0),
@@ -146,8 +146,7 @@ fn commit(words: &Words<'_>) -> Request {
             ..Default::default()
         }],
         ..Default::default()
-    };
-    Request::Commit { request, version: 9 }
+    }
 }
 
 fn name(code: i16) -> String {
@@ -182,9 +181,9 @@ fn shown(response: &StreamsGroupHeartbeatResponse) -> Vec<String> {
 fn a_group_of_copied_positions_is_joined_and_keeps_them() {
     check(
         "> close in
-        > commit epoch=-1 leader-epoch=-2 partition=0 offset=5
+        > commit-copied epoch=-1 partition=0 offset=5
         NONE
-        > commit epoch=-1 leader-epoch=-2 partition=1 offset=6
+        > commit-copied epoch=-1 partition=1 offset=6
         NONE
         > join a
         epoch 2 0_0,0_1/
@@ -193,9 +192,9 @@ fn a_group_of_copied_positions_is_joined_and_keeps_them() {
         [5, 6]
         > commit a epoch=2 partition=0 offset=7
         NONE
-        > commit epoch=-1 leader-epoch=-2 partition=0 offset=8
+        > commit-copied epoch=-1 partition=0 offset=8
         NONE
-        > commit epoch=-1 leader-epoch=-2 partition=1 offset=9
+        > commit-copied epoch=-1 partition=1 offset=9
         NONE
         > offsets
         [7, 9]",
