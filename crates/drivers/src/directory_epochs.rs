@@ -3,8 +3,6 @@
 
 use std::io;
 
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::MetadataImage;
 use ottla_protocol::generated::broker_registration::DirectoryEpoch;
 use ottla_protocol::ids::Uuid;
 use ottla_storage::directory::LogDirectory;
@@ -26,17 +24,13 @@ pub fn read<'a>(
     directories.into_iter().filter_map(stored).collect()
 }
 
-/// Stores the epoch of a registration that `image` contains, if the cluster's level allows it. Returns the directories in which it is
+/// Stores the epoch of a registration that the broker's metadata contains. Returns the directories in which it is
 /// stored, for the heartbeats; the others are passed to `failed`. Blocks.
 pub fn store<'a>(
     directories: impl IntoIterator<Item = &'a LogDirectory>,
-    image: &MetadataImage,
     epoch: i64,
     mut failed: impl FnMut(&LogDirectory, io::Error),
 ) -> Vec<Uuid> {
-    if image.feature(OTTLA_FEATURE) < DISK_CHECKS_LEVEL {
-        return Vec::new();
-    }
     let stored = |directory: &LogDirectory| {
         directory.store_broker_epoch(epoch).map_err(|error| failed(directory, error)).ok()?;
         Some(directory.meta().directory_id)

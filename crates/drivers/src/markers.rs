@@ -13,7 +13,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::wire::Str;
 
-use crate::transactions::{are_served, coordinator_of, each, exists};
+use crate::transactions::{coordinator_of, each, exists};
 
 /// Collects what becomes of the markers of a [`MarkerAttempt`].
 #[derive(Debug)]
@@ -93,14 +93,10 @@ pub enum Write {
 
 /// Appends a marker at once. `partition` is the result of looking up this broker's replica.
 pub fn write(
-    image: &MetadataImage,
     partition: Result<Arc<Partition>, ErrorCode>,
     marker: &Marker,
     wall_ms: i64,
 ) -> Result<Write, ErrorCode> {
-    if !are_served(image) {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
     let partition = partition?;
     let topic = &*partition.key().topic;
     if topic == OFFSETS_TOPIC {

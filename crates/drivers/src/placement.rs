@@ -6,7 +6,7 @@ pub fn partition_of(id: &str, count: usize) -> i32 {
     hash(id).checked_abs().unwrap_or(0) % divisor(count)
 }
 
-/// The partition of a group in a topic that was created before `KAFKA_HASH_LEVEL`: the hash without its sign bit decides.
+/// The partition of a group in a topic that was created below feature level 3: the hash without its sign bit decides.
 #[must_use]
 pub fn older_partition_of(group_id: &str, count: usize) -> i32 {
     (hash(group_id) & i32::MAX) % divisor(count)

@@ -1,8 +1,7 @@
-//! What the metadata says about transactions: whether they are served, who coordinates one, and whether its partitions exist.
+//! What the metadata says about transactions: who coordinates one, and whether its partitions exist.
 
 use std::sync::Arc;
 
-use ottla_cluster::features::{OTTLA_FEATURE, TRANSACTIONS_LEVEL};
 use ottla_cluster::image::{MetadataImage, TopicImage};
 use ottla_cluster::topic_name::TRANSACTIONS_TOPIC;
 use ottla_cluster::transactions::{Partitions, Request};
@@ -12,16 +11,9 @@ use ottla_protocol::wire::Str;
 
 use crate::placement::partition_of;
 
-/// Whether the cluster has finalized the level from which transactions are served.
-#[must_use]
-pub fn are_served(image: &MetadataImage) -> bool {
-    image.feature(OTTLA_FEATURE) >= TRANSACTIONS_LEVEL
-}
-
-/// A topic of this name that a client has created at a lower level is not used before transactions are served.
 #[must_use]
 pub fn state_topic(image: &MetadataImage) -> Option<&Arc<TopicImage>> {
-    image.topic_by_name(TRANSACTIONS_TOPIC).filter(|_| are_served(image))
+    image.topic_by_name(TRANSACTIONS_TOPIC)
 }
 
 /// Index of the partition of this `__transaction_state` that has a transactional id.

@@ -168,10 +168,8 @@ impl Cleaner<'_> {
             let mut inner = self.state.lock();
             let Some(log) = inner.core.slot.log() else { return Err(CleaningError::Stopped) };
             let cleaned_to = cleaning.finish(&mut log.cleaner());
-            if log.config().coordinates_compaction {
-                // The session then names the partition in its next fetch, even if it is idle.
-                self.context.report(&inner.core);
-            }
+            // The session then names the partition in its next fetch, even if it is idle.
+            self.context.report(&inner.core);
             Ok(Cleaned { stats: cleaning.stats(), cleaned_to })
         });
         match cleaned {

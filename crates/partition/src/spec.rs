@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::{CopyStage, MetadataImage, MinInsync, PartitionImage, PartitionTier, TopicImage};
+use ottla_cluster::image::{CopyStage, MinInsync, PartitionImage, PartitionTier, TopicImage};
 use ottla_cluster::replica::{Following, Leadership};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::log::CopyState;
@@ -22,7 +21,7 @@ pub struct ReplicaSpec {
     pub tier: Option<PartitionTier>,
     /// Whether a replica is outside of the ISR. Meanwhile compaction removes no transaction marker, on followers either, since they may
     /// lead when that replica returns: without the marker it would take the producer's next one for the end of a transaction of which it
-    /// has a part. Unless compaction is coordinated, tombstones stay as well, since the absent replica may have the values that they delete.
+    /// has a part.
     pub lacks_replicas: bool,
     /// Whether this replica is in the ISR.
     pub is_in_sync: bool,
@@ -62,7 +61,6 @@ impl ReplicaSpec {
     #[must_use]
     pub fn of(
         me: BrokerId,
-        image: &MetadataImage,
         topic: &TopicImage,
         (index, partition): (i32, &PartitionImage),
         settings: Arc<TopicSettings>,
@@ -71,12 +69,9 @@ impl ReplicaSpec {
     ) -> Self {
         let following = Following { leader: partition.leader, epoch: partition.leader_epoch };
         let role = if partition.leader == me {
-            let yields_from =
-                (image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL).then_some(partition.loss_epoch);
             let guards_acks_one = min_insync == MinInsync::ByReplicas;
             Role::Leader(Leadership {
                 guards_acks_one,
-                yields_from,
                 ..Leadership::of(partition, min_insync.of(partition))
             })
         } else if partition.leader.0 < 0 {

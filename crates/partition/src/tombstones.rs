@@ -15,9 +15,9 @@ use crate::follow::{FetchEffect, FetchedData, progress_of};
 use crate::partition::Inner;
 use crate::retention::Retention;
 
-/// What a follower reports with its fetches; `None` unless the log takes part in coordinated compaction.
+/// What a follower reports with its fetches; `None` unless the log is compacted.
 pub(crate) fn report_of(log: &Log) -> Option<CompactionReport> {
-    (log.config().coordinates_compaction && log.config().compact_enabled).then(|| CompactionReport {
+    log.config().compact_enabled.then(|| CompactionReport {
         cleaned_to: log.cleaned_to(),
         removal_offset: log.removal_offset().min(log.end_offset()),
     })
@@ -33,11 +33,7 @@ impl Inner {
     /// Tells a cleaning which tombstones and markers have to stay.
     pub(crate) fn limit_removal(&mut self, plan: &mut CleaningPlan) {
         let Some(log) = self.core.slot.log() else { return };
-        if !log.config().coordinates_compaction {
-            if self.lacks_replicas {
-                plan.keep_tombstones_from(Offset(0));
-            }
-        } else if !planted(Bug::TombstonesRemovedAlone) {
+        if !planted(Bug::TombstonesRemovedAlone) {
             plan.keep_tombstones_from(log.removal_offset());
         }
         if self.lacks_replicas {

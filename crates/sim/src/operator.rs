@@ -1,4 +1,4 @@
-//! An operator who changes settings and replication throttles, and deletes a topic and creates it again, while faults occur.
+//! An operator who changes settings and replication throttles, cordons brokers, and deletes a topic and creates it again, while faults occur.
 //! The operator also requests an unclean election where the manual says that one is needed.
 
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ impl World {
     /// The invariants assume the settings of the beginning, so durability and `min.insync.replicas` never fall below those.
     fn change_settings(&mut self) {
         let (topic, random) = (Resource::Topic(crate::TOPIC.to_owned()), &mut self.env.random);
-        let changes = match random.below(4) {
+        let changes = match random.below(5) {
             0 => {
                 let least = random.between(self.config.min_insync_replicas as u64, 3);
                 vec![(topic, "min.insync.replicas", least.to_string())]
@@ -60,6 +60,11 @@ impl World {
                 vec![(topic, "ottla.durability", durability.to_owned())]
             }
             1 => vec![(topic, "flush.messages", random.between(1, 20).to_string())],
+            4 => {
+                let brokers: Vec<_> = self.quorum.image().brokers().map(|broker| broker.id).collect();
+                let chosen = random.pick(&brokers);
+                Vec::from_iter(chosen.map(|id| (Resource::Broker(*id), "cordoned.log.dirs", "*".to_owned())))
+            }
             kind => {
                 let (rate, replicas) = match kind {
                     2 => ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),

@@ -49,7 +49,7 @@ pub fn renew_epochs(
     if !own.fenced && config.log_dirs == [config.metadata_log_dir.clone()] {
         return Vec::new();
     }
-    directory_epochs::store(directories.iter().copied(), image, own.epoch, |directory, error| {
+    directory_epochs::store(directories.iter().copied(), own.epoch, |directory, error| {
         tracing::warn!(
             directory = %directory.path().display(), %error,
             "cannot store the broker epoch; the next start tries again"

@@ -6,12 +6,13 @@ mod throttles;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ottla_cluster::config::keys::broker::CORDONED_LOG_DIRS;
 use ottla_cluster::config::{ConfigMap, TopicConfig};
 use ottla_cluster::features::OTTLA_FEATURE;
 use ottla_cluster::image::{MetadataDelta, MetadataImage, Resource, TopicImage};
 use ottla_partition::spec::ReplicaSpec;
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
-use ottla_protocol::ids::{BrokerId, Uuid};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 use ottla_storage::log::LogConfig;
 
 pub use settings::{INDEX_INTERVAL_BYTES_MAX, log_config, topic_config};
@@ -28,6 +29,9 @@ pub trait Host {
 
     /// Changes the configuration of a topic's logs. The simulation needs smaller segments and shorter times than the settings allow.
     fn adjust(&self, _topic: &str, _log: &mut LogConfig) {}
+
+    /// Cordons the log directories that these entries of `cordoned.log.dirs` name, and no others, before new replicas are placed.
+    fn set_cordoned(&mut self, entries: &[String]);
 
     /// Sets the rates of the replication throttles, before these are applied to partitions.
     fn set_rates(&mut self, rates: ReplicationRates);
@@ -67,6 +71,19 @@ pub struct ReconciledTopic<'a> {
     pub replicas: Replicas,
     /// The indexes of the partitions that may have changed.
     pub affected: &'a BTreeSet<i32>,
+    me: BrokerId,
+}
+
+impl ReconciledTopic<'_> {
+    /// The indexes of the affected partitions, each with its replica and leader epoch if this broker leads it. The state in a partition
+    /// of an internal topic is kept by its leader.
+    pub fn leaderships(&self) -> impl Iterator<Item = (i32, Option<(&Arc<Partition>, LeaderEpoch)>)> {
+        let partitions = self.image.partitions().zip(&self.replicas);
+        partitions.filter(|((index, _), _)| self.affected.contains(index)).map(|((index, image), replica)| {
+            let led = replica.as_ref().filter(|_| image.leader == self.me);
+            (index, led.map(|replica| (replica, image.leader_epoch)))
+        })
+    }
 }
 
 /// The metadata as one broker sees it.
@@ -80,6 +97,11 @@ pub struct BrokerView<'a> {
 
 /// Applies `delta`, which has resulted in the image of `view`. Deleted topics come first, since a new topic may have the name of one.
 pub fn reconcile(host: &mut impl Host, view: BrokerView<'_>, delta: &MetadataDelta) {
+    let own = Resource::Broker(view.me);
+    // The first delta contains the feature level, so that a static value is applied as well.
+    if delta.configs_changed.contains(&own) || delta.features_changed.contains(OTTLA_FEATURE) {
+        host.set_cordoned(&view.image.layers(&own, view.me, view.fixed).get(CORDONED_LOG_DIRS));
+    }
     let mut deleted = Vec::new();
     for topic in delta.topics_removed.values() {
         deleted.extend(host.withdraw(topic));
@@ -96,8 +118,8 @@ pub fn reconcile(host: &mut impl Host, view: BrokerView<'_>, delta: &MetadataDel
     }
 }
 
-/// New and changed partitions by topic, and all partitions of the topics whose settings may have changed. Some settings depend on the
-/// feature level.
+/// New and changed partitions by topic, and all partitions of the topics whose settings may have changed. The default of
+/// `min.insync.replicas` depends on the feature level.
 fn affected(view: BrokerView<'_>, delta: &MetadataDelta) -> BTreeMap<Uuid, BTreeSet<i32>> {
     let mut affected: BTreeMap<Uuid, BTreeSet<i32>> = BTreeMap::new();
     let mut add_all = |topic: &Arc<TopicImage>| {
@@ -127,7 +149,7 @@ fn reconcile_topic(
     affected: &BTreeSet<i32>,
 ) {
     let config = topic_config(view, &topic.name);
-    let mut settings = settings::topic_settings(view.image, &config);
+    let mut settings = settings::topic_settings(&config);
     host.adjust(&topic.name, &mut settings.log);
     let settings = Arc::new(settings);
     let min_insync = view.image.min_insync(config.min_insync_replicas);
@@ -147,18 +169,18 @@ fn reconcile_topic(
             host.create(topic, key, settings.clone())
         });
         let throttling = throttles.of(index, partition);
-        let spec = ReplicaSpec::of(
-            view.me,
-            view.image,
-            topic,
-            (index, partition),
-            settings.clone(),
-            min_insync,
-            throttling,
-        );
+        let spec =
+            ReplicaSpec::of(view.me, topic, (index, partition), settings.clone(), min_insync, throttling);
         apply(host, replica, spec);
     }
-    host.publish(ReconciledTopic { image: topic, config: &config, settings, replicas, affected });
+    host.publish(ReconciledTopic {
+        image: topic,
+        config: &config,
+        settings,
+        replicas,
+        affected,
+        me: view.me,
+    });
     if !moved_away.is_empty() {
         host.remove(&moved_away);
     }

@@ -1,8 +1,6 @@
 //! Resolves a topic's configuration into the settings of its partitions.
 
 use ottla_cluster::config::{CleanupPolicy, TopicConfig};
-use ottla_cluster::features::{CLOSED_COMPACTION_LEVEL, DISK_CHECKS_LEVEL, OTTLA_FEATURE};
-use ottla_cluster::image::MetadataImage;
 use ottla_cluster::replica::Durability;
 use ottla_cluster::topic_name::INTERNAL_TOPICS;
 use ottla_partition::TopicSettings;
@@ -49,17 +47,13 @@ pub fn log_config(topic: &TopicConfig) -> LogConfig {
         delete_retention_ms: topic.delete_retention_ms,
         // Each partition fills in its own.
         copy: CopyState::None,
-        compacts_while_closed: false,
-        coordinates_compaction: false,
         tiered_start: None,
     }
 }
 
-pub(super) fn topic_settings(image: &MetadataImage, config: &TopicConfig) -> TopicSettings {
-    let compacts_while_closed = image.feature(OTTLA_FEATURE) >= CLOSED_COMPACTION_LEVEL;
-    let coordinates_compaction = image.feature(OTTLA_FEATURE) >= DISK_CHECKS_LEVEL;
+pub(super) fn topic_settings(config: &TopicConfig) -> TopicSettings {
     TopicSettings {
-        log: LogConfig { compacts_while_closed, coordinates_compaction, ..log_config(config) },
+        log: log_config(config),
         durability: config.durability,
         flush_messages: config.flush_messages.unwrap_or(i64::MAX),
         flush_ms: config.flush_ms.unwrap_or(i64::MAX),

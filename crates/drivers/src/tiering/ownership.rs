@@ -11,7 +11,6 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{BrokerImage, MetadataImage};
 use ottla_cluster::planted::{Bug, planted};
 use ottla_protocol::generated::ErrorCode;
@@ -158,11 +157,6 @@ impl Ownership {
     /// # Errors
     /// A text for the operator. The claim can be repeated.
     pub async fn claim(&mut self, host: &impl OwnerHost) -> Result<(), String> {
-        if host.image().feature(OTTLA_FEATURE) < BUCKET_OWNER_LEVEL {
-            return Err(format!(
-                "a claim needs {OTTLA_FEATURE} {BUCKET_OWNER_LEVEL}: upgrade all nodes, then run `ottla cluster upgrade`"
-            ));
-        }
         let is_unmarked = OwnerMark::read(host.store(), &self.cluster_id).await == Ok(None);
         if is_unmarked && !self.has_uploads(host).await.map_err(|error| error.to_string())? {
             return Err("this location has none of the cluster's uploads: check the mount and ottla.remote.storage. If the bucket is \
@@ -246,10 +240,6 @@ impl Ownership {
                 Ok(self.as_owner(host))
             }
             None if confirmed_counter > 0 => Ok(BucketStanding::Elsewhere),
-            None if image.feature(OTTLA_FEATURE) < BUCKET_OWNER_LEVEL => {
-                let is_known = self.standing == BucketStanding::Unmarked || self.has_uploads(host).await?;
-                Ok(if is_known { BucketStanding::Unmarked } else { BucketStanding::Elsewhere })
-            }
             None if !is_turn => Ok(BucketStanding::Pending),
             Some(_) if !is_turn => {
                 Ok(BucketStanding::Outdated("the owner mark is not the latest".to_owned()))

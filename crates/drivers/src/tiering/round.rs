@@ -122,7 +122,7 @@ impl<H: Host> Running<'_, H> {
         };
         // A directory may have been unmounted since the permit was given, and these objects written to its mount point.
         let cluster_id = &self.job.path.topic.cluster_id;
-        if self.permit.is_marked && OwnerMark::read(self.host.store(), cluster_id).await?.is_none() {
+        if OwnerMark::read(self.host.store(), cluster_id).await?.is_none() {
             return Err(TierError::Store("the owner mark is gone from the bucket".to_owned()).into());
         }
         if !self.host.permit().may_write {

@@ -11,8 +11,6 @@ pub enum BucketStanding {
     /// Nothing is wrong, but the cluster has yet to show that it is the only one that renews the owner mark.
     #[default]
     Pending,
-    /// The cluster's feature level has no owner mark. The bucket works, and has uploads of this cluster if there are any.
-    Unmarked,
     Own,
     /// As `Own`, but the brokers have new addresses, so that they may be a clone whose original is down.
     Moved,
@@ -30,7 +28,7 @@ impl BucketStanding {
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         Some(match self {
-            Self::Pending | Self::Unmarked | Self::Own => return None,
+            Self::Pending | Self::Own => return None,
             Self::Moved => "all brokers have new addresses, so this cluster may be a clone whose original is down. It deletes nothing in \
                 the bucket for a day. If it is the original, run `ottla tier claim`".to_owned(),
             Self::Foreign(addresses) => format!(
@@ -65,14 +63,10 @@ pub struct Verdict {
 impl Verdict {
     #[must_use]
     pub fn permit(&self, steady_ms: i64) -> Permit {
-        let may_write = steady_ms < self.until_ms
-            && matches!(
-                self.standing,
-                BucketStanding::Unmarked | BucketStanding::Own | BucketStanding::Moved
-            );
-        let (may_delete, is_marked) =
-            (may_write && self.standing != BucketStanding::Moved, self.standing != BucketStanding::Unmarked);
-        Permit { may_write, may_delete, is_marked, claims: self.claims }
+        let may_write =
+            steady_ms < self.until_ms && matches!(self.standing, BucketStanding::Own | BucketStanding::Moved);
+        let may_delete = may_write && self.standing != BucketStanding::Moved;
+        Permit { may_write, may_delete, claims: self.claims }
     }
 }
 
@@ -83,8 +77,6 @@ pub struct Permit {
     pub may_write: bool,
     /// It may delete files in the bucket.
     pub may_delete: bool,
-    /// Whether the bucket has to have an owner mark.
-    pub is_marked: bool,
     /// The number of the last claim.
     pub claims: i64,
 }

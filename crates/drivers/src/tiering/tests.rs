@@ -20,7 +20,7 @@ use ottla_storage::directory::{Identity, LogDirectory};
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::names::TopicPartition;
-use ottla_tier::{Manifest, MemoryStore, TopicPath, at_once, read_batches};
+use ottla_tier::{Manifest, MemoryStore, OwnerMark, TopicPath, at_once, read_batches};
 
 use super::*;
 
@@ -174,10 +174,11 @@ impl Leader {
             warnings: Mutex::default(),
             value: b"v",
             nonce: Mutex::new(7),
-            verdict: Verdict { standing: BucketStanding::Unmarked, claims: 0, until_ms: i64::MAX }.into(),
+            verdict: Verdict { standing: BucketStanding::Own, claims: 0, until_ms: i64::MAX }.into(),
             image: Mutex::default(),
             steady_ms: 0,
         };
+        at_once(OwnerMark::default().write(&leader.store, "c")).unwrap();
         leader.learn(PartitionTier::default());
         leader
     }
@@ -263,7 +264,11 @@ fn a_lost_page_stops_neither_uploads_nor_retention() {
     leader.job.settings.retention_bytes = (before.oldest_bytes * 2).cast_signed();
     leader.upload(&mut upkeep);
     assert_eq!(leader.tier().log_start, before.end);
-    assert_eq!(leader.store.names().len(), 4, "two objects, their manifest and the description");
+    assert_eq!(
+        leader.store.names().len(),
+        5,
+        "two objects, their manifest, the description and the owner mark"
+    );
 }
 
 #[test]

@@ -1,5 +1,5 @@
 use ottla_protocol::ids::LeaderEpoch;
-use ottla_protocol::records::{Batches, Builder, Compression, HEADER_BYTES};
+use ottla_protocol::records::{Batches, Builder, Compression};
 use ottla_storage::compaction::KeyHash;
 use ottla_storage::files::faulty::FaultyFiles;
 use ottla_storage::log::LogConfig;
@@ -9,12 +9,7 @@ use crate::copied::{CopiedBatches, CopyState};
 use crate::node::{LIMITS, NOW, Node};
 
 fn closed(id: i32) -> Node {
-    let log = LogConfig {
-        compact_enabled: true,
-        compacts_while_closed: true,
-        delete_retention_ms: 0,
-        ..LogConfig::default()
-    };
+    let log = LogConfig { compact_enabled: true, delete_retention_ms: 0, ..LogConfig::default() };
     let node = Node::on(id, FaultyFiles::new(), log);
     node.change(|spec| spec.copy = CopyState::Closed { epoch: 1 });
     node
@@ -42,6 +37,7 @@ fn clean(node: &Node) -> Result<Option<Cleaned>, CleaningError> {
     let (hash, now_ms) = (KeyHash::random(), NOW);
     let options =
         CleaningOptions { dedupe_buffer_bytes: 0, load_factor: 0.9, io_buffer_bytes: 1 << 10, hash, now_ms };
+    node.partition.cleaner().log_to_clean(NOW).unwrap();
     node.partition.cleaner().clean(&options, &mut |_| true)
 }
 
@@ -59,37 +55,18 @@ fn a_copied_tombstone_waits_for_a_replica_that_is_away() {
     let (leader, follower) = (closed(1), closed(2));
     leader.lead(0, 0, &[1], 1);
     follower.follow(1, 0);
-    leader.change(|spec| spec.lacks_replicas = true);
     copy_and_clean(&leader, "deleted", Some("v"));
     leader.catch_up(&follower);
     copy_and_clean(&leader, "deleted", None);
     (0..3).for_each(|_| copy_and_clean(&leader, "live", Some("v")));
     assert_eq!(offsets(&leader), [1, 4]);
 
-    leader.catch_up(&follower);
-    follower.lead(1, 1, &[2], 1);
-    follower.partition.flush_now();
-    assert_eq!(offsets(&follower), [0, 1, 4]);
-    copy_and_clean(&follower, "live", Some("v"));
-    assert_eq!(offsets(&follower), [1, 5]);
-    copy_and_clean(&follower, "live", Some("v"));
-    assert_eq!(offsets(&follower), [6]);
-}
-
-#[test]
-fn a_tombstone_that_was_not_copied_waits_as_well() {
-    let leader = closed(1);
-    leader.lead(0, 0, &[1], 1);
-    copy(&leader, "deleted", None);
-    // The mark is below the tombstone, as in a topic that was never copied into.
-    leader.change(|spec| spec.copy = CopyState::Opened { mark: Offset(0) });
-    let kept = [true, true, true, false].map(|lacks_replicas| {
-        leader.change(|spec| spec.lacks_replicas = lacks_replicas);
-        leader.append(1);
-        clean(&leader).unwrap().unwrap();
-        offsets(&leader) == [0]
-    });
-    assert_eq!(kept, [true, true, true, false]);
+    for _ in 0..4 {
+        copy_and_clean(&leader, "live", Some("v"));
+        leader.catch_up(&follower);
+        clean(&follower).unwrap();
+    }
+    assert_eq!(offsets(&leader), [8]);
 }
 
 #[test]
@@ -112,31 +89,4 @@ fn damage_that_a_cleaning_meets_is_repaired() {
     assert_eq!((leader.file(), follower.file()), (intact.clone(), intact));
     assert!(clean(&leader).unwrap().is_some());
     assert_eq!(offsets(&leader), [2]);
-}
-
-#[test]
-fn a_replica_that_repairs_damage_keeps_no_value_whose_tombstone_is_gone() {
-    let (leader, follower) = (closed(1), closed(2));
-    leader.lead(0, 0, &[1], 1);
-    follower.follow(1, 0);
-    for (key, value) in [("deleted", Some("v")), ("deleted", None), ("live", Some("v"))] {
-        copy_and_clean(&leader, key, value);
-        leader.catch_up(&follower);
-    }
-    assert_eq!(offsets(&leader), [2]);
-    follower.partition.flush_now();
-    let second = Batches::new(&follower.file()).next().unwrap().unwrap().header().size_bytes();
-    let file = "/data/t-0/00000000000000000000.log";
-    follower.files.flip(file.as_ref(), (second + HEADER_BYTES) as u64, 1).unwrap();
-    assert!(follower.partition.confirm_damage(Offset(1)));
-    // The same holds for a topic that was never copied into.
-    follower.change(|spec| spec.copy = CopyState::Opened { mark: Offset(0) });
-
-    leader.lead(1, 1, &[1], 1);
-    follower.follow_damaged(1, 1);
-    assert!(follower.repair(&[&leader]));
-    leader.catch_up(&follower);
-    follower.lead(2, 2, &[2], 1);
-    follower.partition.flush_now();
-    assert_eq!(offsets(&follower), [2]);
 }

@@ -111,7 +111,7 @@ impl Node {
 }
 
 #[test]
-fn a_closed_partition_takes_only_copies_and_removes_none() {
+fn a_closed_partition_takes_only_copies_and_has_compaction_but_no_retention() {
     let node = closed(LogConfig { compact_enabled: true, max_compaction_lag_ms: 1, ..LogConfig::default() });
     let appended = node.copy(0, &[plain(0, 2), transactional(2, 9)]).unwrap();
     node.partition.change_log_in_test(|log| log.roll().unwrap());
@@ -128,9 +128,8 @@ fn a_closed_partition_takes_only_copies_and_removes_none() {
     node.copy(3, &[abort(3, 9)]).unwrap();
     node.partition.flush_now();
     node.partition.retention().maintain(NOW).unwrap();
-    assert_eq!((node.bounds(), is_due()), ((0, 4), false));
+    assert_eq!((node.bounds(), is_due()), ((0, 4), true));
     node.open_at(4);
-    assert!(is_due());
     node.partition.retention().maintain(NOW).unwrap();
     assert_eq!(node.bounds(), (4, 4));
 }

@@ -170,9 +170,8 @@ impl Repair {
         {
             return Ok((None, None));
         }
-        let may_resize = self.partition.replacer().may_resize();
         let own = self.partition.replacer().compaction_of(&mut self.partition.lock())?;
-        copying.handle(others, response, may_resize, own)?;
+        copying.handle(others, response, own)?;
         if copying.rewrite.part().is_none() {
             if self.partition.replacer().awaits_sync(&copying.rewrite) {
                 return Ok((Some(Work::Copying(copying)), Some(RepairStep::Pause)));
@@ -236,17 +235,16 @@ impl Copying {
         &mut self,
         others: &[BrokerId],
         response: Option<ReplicaBatches>,
-        may_resize: bool,
         own: CompactionReport,
     ) -> Result<(), PartitionError> {
         let Some(mut round) = self.round.take() else {
             self.round =
                 Some(RepairRound { replicas: others.to_vec(), began_at: self.next, lacking: Vec::new() });
-            self.end_parts(may_resize);
+            self.end_parts();
             return Ok(());
         };
         match response {
-            Some(response) if self.take(&response, own)? && self.end_parts(may_resize) => {}
+            Some(response) if self.take(&response, own)? && self.end_parts() => {}
             Some(_) => round.lacking.extend(round.replicas.pop()),
             None => drop(round.replicas.pop()),
         }
@@ -268,9 +266,9 @@ impl Copying {
     }
 
     /// Moves on while the current part lacks nothing. False if its replacement was refused, and begins again.
-    fn end_parts(&mut self, may_resize: bool) -> bool {
+    fn end_parts(&mut self) -> bool {
         while let Some((part, _)) = self.rewrite.part().filter(|(_, until)| self.next >= *until) {
-            let may_resize = !std::mem::take(&mut self.is_incompatible) && may_resize;
+            let may_resize = !std::mem::take(&mut self.is_incompatible);
             // Bytes that stand for no offset are just dropped.
             let is_ended = self.rewrite.end_part(may_resize || part.from >= self.next);
             self.next = self.rewrite.part().map_or(self.next, |(part, _)| part.from);

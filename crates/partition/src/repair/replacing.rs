@@ -113,13 +113,6 @@ impl Replacer<'_> {
         is_in_log && !rewrite.part().is_some_and(|(part, _)| is_intact(part.from))
     }
 
-    /// Whether a replacement may differ from the batches that this log had. Replicas are compacted at different times, so in a
-    /// compacted log that could bring a deleted key back, unless tombstones stay until all replicas have applied them.
-    pub(super) fn may_resize(&self) -> bool {
-        let config = self.state.lock().log_config();
-        !config.compact_enabled || config.coordinates_compaction
-    }
-
     /// How far the log is compacted, even if damage keeps it closed.
     pub(super) fn compaction_of(&self, inner: &mut Inner) -> Result<CompactionReport, PartitionError> {
         if let Some((closed, directory)) = self.closed_log(inner)? {

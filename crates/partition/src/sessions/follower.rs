@@ -272,7 +272,7 @@ impl FollowerSession {
     }
 
     /// Tells the leader with each request that this broker serves the consumers of `rack` (KIP-392). A leader sends none to a follower
-    /// that does not say so, such as one of an earlier release.
+    /// that does not say so.
     pub fn serve_consumers(&mut self, rack: &str) {
         self.rack = rack.into();
     }

@@ -583,7 +583,7 @@ fn a_replica_that_has_room_again_is_looked_at_although_nothing_is_written() {
             kept_out: full.iter().copied().map(BrokerId).collect(),
             returning: Vec::new(),
             eligible: Vec::new(),
-            yields_from: None,
+            yields_from: LeaderEpoch(i32::MAX),
             guards_acks_one: false,
             handover: Default::default(),
         };
@@ -607,7 +607,7 @@ fn who_is_eligible_could_lead_in_the_place_of_the_only_one_in_sync() {
         isr: vec![BrokerId(1)],
         min_insync_replicas: 1,
         eligible: vec![BrokerId(2)],
-        yields_from: None,
+        yields_from: LeaderEpoch(i32::MAX),
         handover: Default::default(),
         ..Leadership::default()
     };

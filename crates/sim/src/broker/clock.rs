@@ -1,7 +1,6 @@
 //! A broker's clocks, and its clock guard.
 
 use ottla_cluster::clock_guard::{ClockGuard, GuardedTime, PeerTimes, SystemClocks};
-use ottla_cluster::features::{CLOCK_DELAYS_LEVEL, OTTLA_FEATURE};
 
 use super::{Broker, Process, WALL_MS};
 use crate::env::Env;
@@ -47,11 +46,8 @@ impl Process {
         peer_times_ms: &[i64],
         confirmed_ms: i64,
     ) {
-        let delay_deletion = self.image.feature(OTTLA_FEATURE) >= CLOCK_DELAYS_LEVEL;
         let clock = &mut self.clock;
-        clock
-            .guard
-            .compare(clock.system, PeerTimes { system_ms: peer_times_ms, confirmed_ms, delay_deletion });
+        clock.guard.compare(clock.system, PeerTimes { system_ms: peer_times_ms, confirmed_ms });
         clock.advance(clock.system);
         if clock.time.problem.is_some_and(|it| it.is_certain()) {
             env.trace.count("clocks outvoted");

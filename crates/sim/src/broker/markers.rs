@@ -69,7 +69,7 @@ impl Process {
             history.ends_arbitrarily(env, marker.producer, sent_us);
         }
         let partition = self.partitions.get(&tp).cloned().ok_or(ErrorCode::NotLeaderOrFollower);
-        match markers::write(&self.image, partition, &marker, self.wall_ms(env)) {
+        match markers::write(partition, &marker, self.wall_ms(env)) {
             Ok(Write::Appended(_, appended)) => self.answer_when_committed(env, asker, tp, Ok(appended)),
             Ok(Write::ByGroupShard) => {
                 let (host, shards) = self.shards(env);

@@ -100,6 +100,7 @@ impl Process {
         }
         let offline = self.owner.directories.iter().filter(|directory| directory.fenced().is_some());
         let offline = offline.map(|directory| directory.meta().directory_id);
+        let cordoned = self.owner.directories.iter().filter(|_| self.is_cordoned);
         let request = BrokerHeartbeatRequest {
             broker_id: self.id.0,
             broker_epoch: self.epoch,
@@ -107,6 +108,7 @@ impl Process {
             want_shut_down: self.wants_to_stop,
             offline_log_dirs: offline.collect(),
             current_log_dirs: self.current_dirs.clone(),
+            cordoned_log_dirs: Some(cordoned.map(|directory| directory.meta().directory_id).collect()),
             unreached_brokers: self.links.report(self.steady_ms(env)),
             is_feed_interrupted: self.feed_attempts > 1,
             time_ms: self.clock.system.wall_ms,
@@ -226,7 +228,7 @@ impl Process {
             delta = MetadataDelta::everything(&self.image);
             // A disk that is full or broken keeps its epoch.
             let directories = self.owner.directories.iter().map(|directory| &**directory);
-            self.current_dirs = directory_epochs::store(directories, &self.image, self.epoch, |_, _| ());
+            self.current_dirs = directory_epochs::store(directories, self.epoch, |_, _| ());
         }
         if self.is_active {
             self.reconcile(env, history, &delta);

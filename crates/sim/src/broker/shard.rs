@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use ottla_cluster::image::{MetadataImage, PartitionImage};
+use ottla_cluster::image::MetadataImage;
 use ottla_cluster::machine::{Client, Machine, Now};
 use ottla_drivers::load::{self, LoadError, NextStep, Settling};
 use ottla_drivers::shard::{self, Asked, Commits, Driver, Stage};
@@ -130,15 +130,15 @@ impl<M: Hosted> Coordinator<M> {
         &mut self,
         env: &mut Env,
         host: Host<'_>,
-        image: &PartitionImage,
-        partition: &Arc<Partition>,
+        led: Option<(&Arc<Partition>, LeaderEpoch)>,
     ) {
-        let (leads, epoch) = (image.leader == host.id, image.leader_epoch);
-        if leads && self.0.as_ref().is_some_and(|shard| shard.partition.has_led_since(shard.outbox.epoch)) {
+        if led.is_some()
+            && self.0.as_ref().is_some_and(|shard| shard.partition.has_led_since(shard.outbox.epoch))
+        {
             return;
         }
         self.resign(env, host);
-        self.0 = leads.then(|| Shard {
+        self.0 = led.map(|(partition, epoch)| Shard {
             partition: partition.clone(),
             driver: Driver::new(partition.clone(), M::initial(epoch)),
             outbox: Outbox { epoch, told: Vec::new() },

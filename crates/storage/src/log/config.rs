@@ -47,10 +47,6 @@ pub struct LogConfig {
     pub delete_retention_ms: i64,
     /// Not a setting, but part of the cluster's metadata. Recovery needs it.
     pub copy: CopyState,
-    /// Metadata, too: whether the log is compacted while it is closed for a copy.
-    pub compacts_while_closed: bool,
-    /// Metadata, too: whether the replicas agree on a [removal offset](super::Log::removal_offset) for tombstones and markers.
-    pub coordinates_compaction: bool,
     /// Metadata, too: where the log begins for clients, once a part of it was uploaded.
     pub tiered_start: Option<Offset>,
 }
@@ -128,8 +124,6 @@ impl Default for LogConfig {
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3600 * 1000,
             copy: CopyState::None,
-            compacts_while_closed: false,
-            coordinates_compaction: false,
             tiered_start: None,
         }
     }

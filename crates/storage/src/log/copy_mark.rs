@@ -102,7 +102,7 @@ impl CopyMark<'_> {
     /// Whether the state of the copy lets the log be compacted.
     pub(super) fn may_be_compacted(&self) -> bool {
         let takes_copies = matches!(self.config.copy, CopyState::Closed { .. });
-        !self.is_being_filled() || (takes_copies && self.config.compacts_while_closed)
+        !self.is_being_filled() || takes_copies
     }
 
     /// Whether the other log's start has reached into the active segment. The other log may have closed and removed a segment there, as

@@ -27,7 +27,7 @@ fn compacted() -> LogConfig {
 }
 
 fn closed(config: LogConfig) -> LogConfig {
-    LogConfig { copy: CopyState::Closed { epoch: 1 }, compacts_while_closed: true, ..config }
+    LogConfig { copy: CopyState::Closed { epoch: 1 }, ..config }
 }
 
 fn open(files: &FaultyFiles, config: LogConfig) -> Log {

@@ -1,10 +1,8 @@
 //! The owner mark, with clusters of one broker and a period of one second.
 
-use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{MetadataDelta, MetadataRecord};
 use ottla_protocol::generated::records::metadata::BrokerEndpoint;
-use ottla_protocol::generated::records::{BucketOwnerRecord, FeatureLevelRecord, RegisterBrokerRecord};
-use ottla_tier::OwnerMark;
+use ottla_protocol::generated::records::{BucketOwnerRecord, RegisterBrokerRecord};
 
 use super::*;
 use crate::tiering::ownership::{OwnerHost, Ownership};
@@ -46,11 +44,6 @@ struct Cluster(Leader, Ownership);
 impl Cluster {
     fn start(image: &MetadataImage, store: &MemoryStore, token: i64, host: &str) -> Self {
         let leader = Leader { store: store.clone(), image: image.clone().into(), ..Leader::new(0, 0) };
-        leader.apply(FeatureLevelRecord {
-            name: OTTLA_FEATURE.into(),
-            feature_level: BUCKET_OWNER_LEVEL,
-            ..Default::default()
-        });
         let end_points = vec![BrokerEndpoint { host: host.into(), ..Default::default() }];
         leader.apply(RegisterBrokerRecord {
             broker_id: ME.0,

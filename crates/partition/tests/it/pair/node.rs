@@ -171,7 +171,7 @@ impl Node {
             kept_out: Vec::new(),
             returning: Vec::new(),
             eligible: Vec::new(),
-            yields_from: None,
+            yields_from: LeaderEpoch(i32::MAX),
             guards_acks_one: false,
             handover: Default::default(),
         };

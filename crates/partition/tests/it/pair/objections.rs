@@ -34,7 +34,7 @@ fn lead_alone(leader: &Node, follower: &Node, loss_epoch: i32) {
         replicas: vec![BrokerId(1), BrokerId(2)],
         isr: vec![BrokerId(1)],
         min_insync_replicas: 1,
-        yields_from: Some(LeaderEpoch(loss_epoch)),
+        yields_from: LeaderEpoch(loss_epoch),
         ..Leadership::default()
     };
     leader.change(|spec| spec.role = Role::Leader(leadership));

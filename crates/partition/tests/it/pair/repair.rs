@@ -404,22 +404,19 @@ fn a_repair_without_disk_space_changes_nothing_and_is_retried() {
 }
 
 #[test]
-fn a_replica_that_is_compacted_further_repairs_another_only_if_tombstones_are_coordinated() {
-    for coordinates_compaction in [true, false] {
-        let log = LogConfig { coordinates_compaction, ..config(true) };
-        let [one, two] = [1, 2].map(|id| Node::on(id, FaultyFiles::new(), log.clone()));
-        one.lead(3, 0, &[1], 1);
-        (0..4).for_each(|_| _ = one.append(2));
-        one.partition.flush_now();
-        let intact = one.segments();
-        let batch_bytes = intact.len() / 4;
-        one.files.rot("/data/t-0/00000000000000000000.log".as_ref(), batch_bytes as u64 + 70, 1).unwrap();
-        // Compaction has removed the second batch from the other replica.
-        let compacted = [&intact[..batch_bytes], &intact[2 * batch_bytes..]].concat();
-        two.files.create_dir_all("/data/t-0".as_ref()).unwrap();
-        write_atomically(&two.files, "/data/t-0/00000000000000000000.log".as_ref(), &compacted).unwrap();
-        assert_eq!(scrub(&one), [2]);
-        assert_eq!(one.repair(&[&two]), coordinates_compaction);
-        assert_eq!(one.segments() == compacted && scrub(&one).is_empty(), coordinates_compaction);
-    }
+fn a_replica_that_is_compacted_further_repairs_another() {
+    let [one, two] = [1, 2].map(|id| Node::on(id, FaultyFiles::new(), config(true)));
+    one.lead(3, 0, &[1], 1);
+    (0..4).for_each(|_| _ = one.append(2));
+    one.partition.flush_now();
+    let intact = one.segments();
+    let batch_bytes = intact.len() / 4;
+    one.files.rot("/data/t-0/00000000000000000000.log".as_ref(), batch_bytes as u64 + 70, 1).unwrap();
+    // Compaction has removed the second batch from the other replica.
+    let compacted = [&intact[..batch_bytes], &intact[2 * batch_bytes..]].concat();
+    two.files.create_dir_all("/data/t-0".as_ref()).unwrap();
+    write_atomically(&two.files, "/data/t-0/00000000000000000000.log".as_ref(), &compacted).unwrap();
+    assert_eq!(scrub(&one), [2]);
+    assert!(one.repair(&[&two]));
+    assert!(one.segments() == compacted && scrub(&one).is_empty());
 }

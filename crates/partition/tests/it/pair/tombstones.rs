@@ -24,7 +24,6 @@ fn node_on(id: i32, files: FaultyFiles) -> Node {
     let log = LogConfig {
         compact_enabled: true,
         delete_enabled: false,
-        coordinates_compaction: true,
         delete_retention_ms: 0,
         ..LogConfig::default()
     };
@@ -51,6 +50,8 @@ fn lead(leader: &Node, epoch: i32, followers: &[&Node]) {
         replicas: ids.map(BrokerId).collect(),
         isr: vec![BrokerId(leader.id)],
         min_insync_replicas: 1,
+        // As after an unclean election, so that it does not wait to compare its log with those of the followers.
+        yields_from: LeaderEpoch(epoch),
         ..Leadership::default()
     };
     leader.change(|spec| spec.role = Role::Leader(leadership));
