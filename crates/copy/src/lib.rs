@@ -18,7 +18,8 @@
 //! # A standby
 //!
 //! `engine::mirror` repeats steps 1 and 2 for each topic on its own, and stores its rounds and problems in the target's metadata.
-//! `cluster::standby::promotion` takes the place of steps 3 and 4 when the source is lost, and `cluster::standby::failback` that of step 1 on an old primary.
+//! `cluster::standby::promotion` takes the place of steps 3 and 4 when the source is lost, and `cluster::standby::failback` that of step 1
+//! on an old primary.
 //!
 //! # Differences
 //!

@@ -601,6 +601,9 @@ async fn following_commits_changes_rides_out_outages_and_ends_when_it_is_taken_o
             edit(&source, 1, |log| [Plain(1); 4].map(|entry| log.push(entry, 0)));
             simulate(3 * SECOND).await;
         }
+        // The target also fails while no records are written.
+        sink.steps_left.set(Some(0));
+        simulate(3 * SECOND).await;
         edit(&source, 0, |log| log.trim(3));
         simulate(3 * SECOND).await;
         assert_eq!(stored.borrow().logs["a"], source.logs.borrow()["a"]);
