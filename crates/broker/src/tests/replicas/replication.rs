@@ -80,8 +80,8 @@ async fn a_partition_that_changes_leaves_the_others_of_its_topic_alone() {
     // Whoever looks at it has it lead again.
     partition(1).apply(ReplicaSpec { role: Role::Leaderless, ..partition(1).spec() }, now_ms());
     cluster.metadata.keep_on("t", &[node.id]);
-    node.catch_up(&cluster.metadata).await;
-    assert!(partition(0).is_led_alone() && !is_led(1));
+    until("the handover", || partition(0).is_led_alone()).await;
+    assert!(!is_led(1));
     cluster.stop().await;
 }
 

@@ -41,7 +41,7 @@ async fn a_new_leader_continues_with_what_was_acknowledged_and_dead_letters_reac
 
     // The old leader does not hear that it is replaced.
     metadata.cut_off(old.id);
-    metadata.keep_on("jobs", &[new.id]);
+    metadata.pass(20_000, &[new, third]);
     new.catch_up(metadata).await;
     let mut after = ShareConsumer::new(new.client().await, "after", topic_id);
     assert_eq!(after.fetch(10).await, [(1..2, 2), (3..4, 1)]);
