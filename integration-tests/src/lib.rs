@@ -9,6 +9,7 @@ pub mod broker;
 pub mod cli;
 pub mod clients;
 pub mod cluster;
+pub mod cluster_data;
 pub mod floods;
 pub mod group_members;
 pub mod groups;

@@ -28,6 +28,8 @@ const DISK_CHECKS_LEVEL: i64 = 11;
 const PENDING_GROUPS_LEVEL: i64 = 12;
 /// The `ottla.version` of the release that has brought upsert tables and inferred columns.
 const UPSERT_LEVEL: i64 = 13;
+/// The level to which this version raises the data of earlier releases.
+pub const LOWEST_LEVEL: i64 = 13;
 /// Records of 1,000 bytes that make a segment large enough for a resume point.
 const LONG_RECORDS: usize = 300;
 const ORDER_SCHEMA: &str = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
@@ -214,12 +216,12 @@ fn table(lake: &MemoryBucket, broker: &Broker, words: &str) -> Vec<Value> {
     text(&output.stdout).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-/// Checks that this version finds in `place` all that `write` has put there: at the release's level, and again after the newest level
+/// Checks that this version finds in `place` all that `write` has put there: at [`LOWEST_LEVEL`], and again after the newest level
 /// is finalized and the broker killed.
 pub fn check(level: i64, place: &Path) {
     check_restores(level, place);
     let mut broker = options(place, level).start();
-    assert_eq!(finalized_level(&broker), level);
+    assert_eq!(finalized_level(&broker), LOWEST_LEVEL);
     check_state(&broker, level, 0);
     said(&broker, &words("cluster upgrade --yes"));
     broker.kill();

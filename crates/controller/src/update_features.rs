@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_cluster::error_text::error_text;
-use ottla_cluster::features::{Features, Levels, OTTLA_FEATURE, derived};
+use ottla_cluster::features::{Features, Levels, kafka_level};
 use ottla_cluster::image::MetadataRecord;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::records::FeatureLevelRecord;
@@ -85,18 +85,9 @@ impl Controller<'_> {
             let text = format!("Invalid update version {level} for feature {feature}. {why}");
             Err((ErrorCode::InvalidUpdateVersion, text))
         };
-        match derived(&self.image, feature) {
-            Some((present, _)) if present == level => return Ok(None),
-            Some((0, since)) => {
-                return refuse(&format!(
-                    "It cannot be set: it is on once {OTTLA_FEATURE} {since} is finalized (`ottla cluster upgrade`)."
-                ));
-            }
-            Some((present, _)) => {
-                return refuse(&format!(
-                    "It cannot be set: it follows {OTTLA_FEATURE}, and stays at {present}."
-                ));
-            }
+        match kafka_level(feature) {
+            Some(present) if present == level => return Ok(None),
+            Some(present) => return refuse(&format!("It cannot be set: it is always at level {present}.")),
             None => {}
         }
         let present = self.image.feature(feature);

@@ -7,10 +7,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_cluster::features::COORDINATOR_FEATURE;
+use ottla_cluster::features::{COORDINATOR_FEATURE, OTTLA_FEATURE, OTTLA_FEATURE_LEVEL_MIN, needs_migration};
 use ottla_cluster::image::{MetadataImage, MetadataRecord, RecordError};
 use ottla_controller::{Context, Controller, RECONNECT_MS, Settings, SoftState, TickEvent};
 use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
+use ottla_protocol::generated::records::FeatureLevelRecord;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::controller_request::{ControllerRequest, DecisionScope, LocalBroker, Origin, Rules};
@@ -19,6 +20,7 @@ use crate::error::RequestError;
 use crate::feed::{FeedEntry, FeedError, PublishedMetadata};
 use crate::leadership::Leadership;
 use crate::limits::{DEAD_BROKER_CHECK_MS, ENTRY_BYTES_MAX, GROUP_BYTES_MAX, GROUP_MS_MAX, HEARTBEAT_MS};
+use crate::migration::Migration;
 use crate::raft::handover::{self, hand_over_when_faulty};
 use crate::raft::local_node::LocalNode;
 use crate::raft::plan::MembershipChange;
@@ -95,8 +97,10 @@ pub(crate) struct Driver {
     unsettled: bool,
     /// A command that was taken from the queue for the next round.
     next: Option<Command>,
-    /// Present only while this node leads.
+    /// Present only while this node leads, and the metadata needs no migration.
     leader_state: Option<LeaderState>,
+    /// Present instead while the metadata needs one, with the term in which this node leads.
+    migration: Option<(i32, Migration)>,
     /// The broker in this process, until its first heartbeat.
     local_broker: Option<LocalBroker>,
     /// The whole metadata as one entry, as long as a feed still holds it.
@@ -195,6 +199,7 @@ impl Driver {
             unsettled: false,
             next: None,
             leader_state: None,
+            migration: None,
             local_broker: None,
             whole: Weak::new(),
         }
@@ -222,8 +227,9 @@ impl Driver {
             self.note_closed_connections();
             self.note_searching_brokers();
             let is_able = self.is_able();
-            let wait = match &self.leader_state {
-                Some(leader_state) if is_able => Some(leader_state.next_deadline_ms() - (self.monotonic)()),
+            let check_ms = self.migration.as_ref().map(|(_, migration)| migration.next_check_ms());
+            let wait = match check_ms.or(self.leader_state.as_ref().map(LeaderState::next_deadline_ms)) {
+                Some(deadline_ms) if is_able => Some(deadline_ms - (self.monotonic)()),
                 Some(_) => Some(UNABLE_PAUSE_MS),
                 None => None,
             };
@@ -237,7 +243,7 @@ impl Driver {
                     command = next_command(&mut self.next, &mut self.queue) => command.or(Some(Command::Stop)),
                     () = self.closed_connections.added.notified() => None,
                     () = self.local_node.searching.reported.notified() => None,
-                    () = changes.wait(self.leader_state.is_some()) => None,
+                    () = changes.wait(wait.is_some()) => None,
                     () = sleep_ms(wait) => None,
                 }
             };
@@ -246,6 +252,10 @@ impl Driver {
                 // The receiver is gone: nobody waits for the entries.
                 Some(Command::Read { reply, .. }) if reply.is_closed() => {}
                 Some(Command::Read { from, reply }) => drop(reply.send(self.read(from).await)),
+                Some(Command::ChangeMembership(_, reply)) if needs_migration(&self.published.image()) => {
+                    // The reconciler may have been stopped.
+                    drop(reply.send(Err(RequestError::NotLeader)));
+                }
                 Some(Command::ChangeMembership(change, reply)) => {
                     let changed = self.quorum.change(change).await;
                     self.unsettled |= changed == Err(RequestError::LeadershipLost);
@@ -272,6 +282,11 @@ impl Driver {
     /// Processes the reports of other coordinators.
     fn note_searching_brokers(&mut self) {
         let reports = self.local_node.searching.take_reports();
+        if self.migration.is_some() {
+            for contact in reports.values() {
+                self.local_node.older_nodes.note_client(&format!("broker-{}", contact.heartbeat.broker_id));
+            }
+        }
         let Some(leader_state) = self.leader_state.as_mut().filter(|_| !reports.is_empty()) else { return };
         let (image, now_ms) = (self.published.image(), (self.monotonic)());
         for ((_, coordinator), contact) in reports {
@@ -311,6 +326,14 @@ impl Driver {
     /// Starts with a new soft state in each term, as soon as the entries of earlier leaders are applied.
     fn update_leader_state(&mut self) {
         let term = self.quorum.term_led();
+        let migrating = term.filter(|_| needs_migration(&self.published.image()));
+        if self.migration.as_ref().map(|(term, _)| *term) != migrating {
+            // Nodes that were heard in an earlier term may have been upgraded since.
+            self.local_node.older_nodes.take();
+            let new = || Migration::new(self.settings.broker_session_ms, (self.monotonic)());
+            self.migration = migrating.map(|term| (term, new()));
+        }
+        let term = term.filter(|_| migrating.is_none());
         if self.leader_state.as_ref().map(|leader_state| leader_state.term) == term {
             return;
         }
@@ -423,7 +446,7 @@ impl Driver {
         if !self.is_able() {
             return;
         }
-        let Some(mut leader_state) = self.leader_state.take() else { return };
+        let Some(mut leader_state) = self.leader_state.take() else { return self.migrate().await };
         let image = self.published.image();
         let index = image.index() + 1;
         let now_ms = (self.monotonic)();
@@ -462,6 +485,32 @@ impl Driver {
         if let Some(event @ TickEvent::QuorumHandover { successors, .. }) = &quorum_handover {
             handover::hand_over(&self.local_node, successors, &event.to_string()).await;
         }
+    }
+
+    /// The tick of a leader whose metadata needs a migration.
+    async fn migrate(&mut self) {
+        let Some((term, migration)) = &mut self.migration else { return };
+        let (term, image, now_ms) = (*term, self.published.image(), (self.monotonic)());
+        let (level, heard) = (image.feature(OTTLA_FEATURE), self.local_node.older_nodes.take());
+        heard.keys().for_each(|node| migration.warn_of(node, level, now_ms));
+        if !migration.check(!heard.is_empty(), now_ms) {
+            let mut successors = handover::voters(&self.local_node).responding;
+            successors.retain(|id| heard.values().any(|member_id| *member_id == Some(*id)));
+            handover::hand_over(&self.local_node, &successors, "only an older node can lead at this level")
+                .await;
+            return;
+        }
+        let feature_level = OTTLA_FEATURE_LEVEL_MIN;
+        let record = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level, ..Default::default() };
+        let told: CommitCallback = Box::new(move |result| match result {
+            Ok(_) => tracing::info!("raised {OTTLA_FEATURE} from {level} to {feature_level}"),
+            Err(error) => tracing::warn!(%error, "cannot raise {OTTLA_FEATURE}; retrying"),
+        });
+        // Nothing can free space before the migration, so it may use the reserve.
+        let mut decided =
+            DecidedGroup { index: image.index() + 1, frees_space: true, ..DecidedGroup::default() };
+        decided.add(&[record.into()], told);
+        self.commit(term, decided).await;
     }
 
     async fn propose(

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use ottla_cluster::features::FeatureMismatch;
+use ottla_cluster::features::ProgramTooOld;
 use ottla_cluster::image::{ApplyError, RecordError};
 use ottla_protocol::CHANGED_NOTHING;
 use ottla_protocol::generated::ErrorCode;
@@ -86,7 +86,7 @@ pub enum OpenError {
     },
     /// The cluster has finalized features that this program cannot work with.
     #[error("{0}")]
-    Features(#[from] FeatureMismatch),
+    Features(#[from] ProgramTooOld),
     /// The snapshot that replaces the first entries cannot be used.
     #[error("{path}: {error}")]
     Snapshot {

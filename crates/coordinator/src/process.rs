@@ -27,7 +27,9 @@ use ottla_storage::files::real::RealFiles;
 use ottla_storage::meta::MetaProperties;
 
 use crate::recover_quorum::{self, RecoverQuorumArgs};
-use crate::{Coordinator, CoordinatorHandle, CoordinatorOptions, RequestError, settings};
+use crate::{
+    Coordinator, CoordinatorHandle, CoordinatorOptions, ImageReplica, RequestError, await_migration, settings,
+};
 
 const PROGRAM: &str = "ottla-coordinator";
 
@@ -266,6 +268,16 @@ async fn live(
     };
     if let Some(other) = config.quorum.other_cluster(&cluster_id) {
         tracing::warn!("{other}");
+    }
+    let migrated = async {
+        let mut replica = ImageReplica::new(handle.image());
+        let mut feed = handle.feed(replica.next_index());
+        await_migration(&mut replica, &mut feed, health).await
+    };
+    // Both branches are cancel-safe.
+    tokio::select! {
+        migrated = migrated => migrated?,
+        reason = shutdown.requested() => return outcome(reason),
     }
     let _directory = own(config, locked, &cluster_id)?;
     let mut feed = handle.local_feed().expect("the coordinator is in this process");

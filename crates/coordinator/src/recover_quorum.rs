@@ -18,7 +18,6 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
-use ottla_cluster::features::{BUCKET_OWNER_LEVEL, OTTLA_FEATURE};
 use ottla_cluster::image::{ApplyError, MetadataDelta, MetadataImage, MetadataRecord};
 use ottla_process::config::{self, Reader, StaticSettings};
 use ottla_process::{random, runner};
@@ -222,12 +221,10 @@ fn with_numbers_ahead(old: &MetadataImage, index: i64) -> Result<MetadataImage, 
     let given_out =
         ProducerIdsRecord { next_producer_id, first_leader_epoch, ..ProducerIdsRecord::default() };
     image.apply(&given_out.into(), &mut delta)?;
-    if old.feature(OTTLA_FEATURE) >= BUCKET_OWNER_LEVEL {
-        // The lost entries may have renewed the owner mark of tiered storage.
-        let known = old.bucket_owner();
-        let owner = BucketOwnerRecord { counter: known.counter + 1, may_adopt: true, ..known.clone() };
-        image.apply(&owner.into(), &mut delta)?;
-    }
+    // The lost entries may have renewed the owner mark of tiered storage.
+    let known = old.bucket_owner();
+    let owner = BucketOwnerRecord { counter: known.counter + 1, may_adopt: true, ..known.clone() };
+    image.apply(&owner.into(), &mut delta)?;
     image.set_index(index);
     Ok(image)
 }

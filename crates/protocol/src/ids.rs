@@ -45,8 +45,7 @@ impl Offset {
 impl LeaderEpoch {
     /// Unknown epoch (-1 on the wire).
     pub const NONE: Self = Self(-1);
-    /// Marks a copied offset where no field does: in its stored record, and in an OffsetCommit from or to a program that does not know
-    /// CommitCopiedOffsets.
+    /// Marks a copied offset in its stored record, where no field does.
     pub const COPIED: Self = Self(-2);
 }
 

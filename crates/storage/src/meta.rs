@@ -61,7 +61,9 @@ impl MetaProperties {
     /// Reads the file in a log directory; `None` when there is none.
     pub fn read(files: &dyn Files, log_dir: &Path) -> Result<Option<Self>, MetaError> {
         let path = log_dir.join(META_PROPERTIES_FILE);
-        let Some(own) = read(files, path.clone(), Self::decode)? else { return Ok(None) };
+        let Some(own) = read(files, path.clone(), |bytes| Self::decode(&text_of(bytes)?))? else {
+            return Ok(None);
+        };
         // The checksum is that of the values, so comments and line ends may change.
         let text = own.as_ref().map(Self::encode).unwrap_or_default();
         let is_intact = || -> io::Result<bool> {
@@ -197,9 +199,9 @@ impl PartitionMetadata {
 
     /// Reads the file in a partition's directory. `None` if there is none, or if it is blank: then the power failed before it was on disk.
     pub fn read(files: &dyn Files, partition_dir: &Path) -> Result<Option<Self>, MetaError> {
-        let decode = |text: &str| {
-            let is_blank = text.bytes().all(|byte| byte == 0);
-            if is_blank { Ok(None) } else { Self::decode(text).map(Some) }
+        let decode = |bytes: &[u8]| {
+            let is_blank = bytes.iter().all(|byte| *byte == 0);
+            if is_blank { Ok(None) } else { Self::decode(&text_of(bytes)?).map(Some) }
         };
         read(files, partition_dir.join(PARTITION_METADATA_FILE), decode).map(Option::flatten)
     }
@@ -260,20 +262,22 @@ impl PartitionMetadata {
 fn read<T>(
     files: &dyn Files,
     path: PathBuf,
-    decode: impl Fn(&str) -> Result<T, String>,
+    decode: impl Fn(&[u8]) -> Result<T, String>,
 ) -> Result<Option<T>, MetaError> {
     let contents = match checkpoint::read_whole(files, &path) {
         Ok(None) => return Ok(None),
         Ok(Some(contents)) => contents,
         Err(source) => return Err(MetaError::Io { path, source }),
     };
-    // Operators edit `meta.properties`. Zeros are left to `decode`: a crash may have caused them.
-    let text = ottla_protocol::text::decode(&contents).or_else(|_| String::from_utf8(contents));
-    let text = text.map_err(|_| "not text".to_owned());
-    match text.and_then(|text| decode(&text)) {
+    match decode(&contents) {
         Ok(value) => Ok(Some(value)),
         Err(why) => Err(MetaError::Unreadable { path, why }),
     }
+}
+
+/// Operators edit `meta.properties`, so it may have a byte order mark.
+fn text_of(bytes: &[u8]) -> Result<String, String> {
+    ottla_protocol::text::decode(bytes).map_err(|error| error.to_string())
 }
 
 fn advice_for(error: &io::Error) -> &'static str {

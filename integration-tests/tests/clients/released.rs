@@ -2,6 +2,7 @@
 //! these tests.
 
 mod journals;
+mod migration;
 
 use std::cell::Cell;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Data directories of earlier versions open as they are, and what is written next is still there after another start. Once the level is
-//! finalized, they take transactions, quotas, copies and protected topics.
+//! Data directories of the first versions open, and what is written next is still there after another start. They take transactions,
+//! quotas, copies and protected topics without any further step.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -149,17 +149,11 @@ fn opens(end: &str) {
         reference_data::check(broker.address(), has_groups, 0);
         broker.restart();
         reference_data::check(broker.address(), has_groups, 1);
-        assert!(transactional_producer(&broker.bootstrap()).is_err(), "the level is not finalized");
-        let refusal = set_quota(&broker.bootstrap()).expect_err("the level is not finalized");
-        assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
-        assert_eq!(claim(&broker, Uuid::ZERO), Err(ErrorCode::UnsupportedVersion));
         create_topic(&broker, "kept");
-        let refusal = protect(&broker.bootstrap(), "kept").expect_err("the level is not finalized");
-        assert!(refusal.contains("`ottla cluster upgrade`"), "{refusal}");
-        finalize(&broker.bootstrap()).expect("finalized");
         protect(&broker.bootstrap(), "kept").expect("protected");
         set_quota(&broker.bootstrap()).expect("a quota");
         assert_serves_transactions(&broker.bootstrap(), "orders");
+        finalize(&broker.bootstrap()).expect("finalized");
         broker.kill();
         broker.start();
         reference_data::check(broker.address(), has_groups, 2);

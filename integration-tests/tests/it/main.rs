@@ -18,6 +18,7 @@ mod hostile_frames;
 mod hostile_handshakes;
 mod hostile_records;
 mod https;
+mod migration;
 mod releases;
 mod replay_memory;
 mod sdk;

@@ -706,7 +706,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_broker_does_not_join_a_cluster_of_a_level_that_it_does_not_know() {
-        let refused = catch_up(&later_cluster(), 0).await.unwrap_err().to_string();
+        let (mut followed, mut feed) = (ImageReplica::default(), later_cluster().feed(0));
+        let refused = catch_up(&mut followed, &mut feed, 0).await.unwrap_err().to_string();
         assert!(refused.contains("it is too old"), "{refused}");
     }
 

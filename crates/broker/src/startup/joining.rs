@@ -24,7 +24,7 @@ use ottla_cluster::features::Features;
 use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_coordinator::{
     ControllerListeners, Coordinator, CoordinatorHandle, CoordinatorOptions, ImageReplica, MetadataFeed,
-    OpenError, RemoteOptions, check_foreign, settings,
+    OpenError, RemoteOptions, await_migration, check_foreign, settings,
 };
 use ottla_process::config::{Listeners, listeners, nodes};
 use ottla_process::health::{Health, State};
@@ -177,6 +177,9 @@ pub(crate) async fn join(
         anyhow::ensure!(dirs.cluster_id.is_some() || coordinator.is_some(), other);
         tracing::warn!("{other}");
     }
+    let mut followed = ImageReplica::new(handle.local_image().unwrap_or_default());
+    let mut feed = handle.feed(followed.next_index());
+    await_migration(&mut followed, &mut feed, &shell.health).await?;
     let OpenDirectories { directories, found, metadata, absent } = dirs.open(config.node_id, &cluster_id)?;
     let directory_ids: Vec<Uuid> = directories.iter().map(|d| d.meta().directory_id).collect();
     let previous_epoch = directories.iter().map(LogDirectory::clean_broker_epoch).min().flatten();
@@ -194,7 +197,7 @@ pub(crate) async fn join(
     let is_reached = config.quorum.addresses().is_empty()
         || reachable::check(&request, inter_broker, ADVERTISED_REACHABLE_MAX).await?;
     let epoch = register(config, &handle, &request, &shell.health).await?;
-    let (followed, feed) = catch_up(&handle, epoch).await?;
+    catch_up(&mut followed, &mut feed, epoch).await?;
     let mut fits = check_place(config, followed.image());
     if fits.is_ok() && !is_reached {
         let (image, credentials) = (followed.image(), credentials(config)?);
@@ -404,11 +407,10 @@ async fn register(
 
 /// Reads the metadata up to this broker's registration: what older metadata says about its partitions may be outdated.
 pub(crate) async fn catch_up(
-    handle: &CoordinatorHandle,
+    followed: &mut ImageReplica,
+    feed: &mut MetadataFeed,
     epoch: i64,
-) -> anyhow::Result<(ImageReplica, MetadataFeed)> {
-    let mut followed = ImageReplica::new(handle.local_image().unwrap_or_default());
-    let mut feed = handle.feed(followed.next_index());
+) -> anyhow::Result<()> {
     while followed.image().index() < epoch {
         // Cancel-safe.
         match tokio::time::timeout(WAIT_NOTICE_INTERVAL, feed.next()).await {
@@ -420,8 +422,7 @@ pub(crate) async fn catch_up(
             ),
         }
     }
-    Features::known().check(followed.image())?;
-    Ok((followed, feed))
+    Ok(Features::known().check(followed.image())?)
 }
 
 /// Credentials for connections to other brokers.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_cluster::features::{Features, Levels};
 use ottla_protocol::generated::list_config_resources::ListConfigResourcesRequest;
-use ottla_protocol::generated::records::{ConfigRecord, FeatureLevelRecord};
+use ottla_protocol::generated::records::ConfigRecord;
 use ottla_protocol::generated::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
 use super::*;
@@ -66,15 +66,13 @@ fn a_level_that_all_know_is_finalized() {
 #[test]
 fn a_feature_of_kafka_is_never_stored() {
     let mut s = script(1);
-    ask(&mut s, vec![update("transaction.version", 2, 1)], false);
-    let record = FeatureLevelRecord { name: OTTLA_FEATURE.into(), feature_level: 4, ..Default::default() };
-    s.commit(vec![record.into()]);
+    ask(&mut s, vec![update("transaction.version", 1, 2)], false);
     ask(&mut s, vec![update("transaction.version", 2, 1)], false);
     s.check(
-        "update INVALID_UPDATE_VERSION: Invalid update version 2 for feature transaction.version. It cannot be set: it is on once ottla.version 4 is finalized (`ottla cluster upgrade`).
+        "update INVALID_UPDATE_VERSION: Invalid update version 1 for feature transaction.version. It cannot be set: it is always at level 2.
         0 results; f=2
         update NONE
-        1 results; f=2 ottla.version=4",
+        1 results; f=2",
     );
 }
 

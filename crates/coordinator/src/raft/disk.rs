@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use openraft::EntryPayload;
 use openraft::storage::IOFlushed;
-use ottla_cluster::features::{DISK_CHECKS_LEVEL, OTTLA_FEATURE};
+use ottla_cluster::features::needs_migration;
 use ottla_cluster::image::MetadataRecord;
 use ottla_storage::files::Files;
 use ottla_storage::log::LogError;
@@ -571,10 +571,8 @@ impl Disk {
         let known = self.view().acknowledged.clone();
         let is_due =
             if is_last { known != Acknowledged::default() } else { known != self.stored_acknowledged };
-        if !is_due
-            || self.check().is_err()
-            || self.published.image().feature(OTTLA_FEATURE) < DISK_CHECKS_LEVEL
-        {
+        // An older program that continues with this directory would leave the file outdated.
+        if !is_due || self.check().is_err() || needs_migration(&self.published.image()) {
             return;
         }
         if let Err(error) = known.write(&*self.files, &self.dir, is_last) {

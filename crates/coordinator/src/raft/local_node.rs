@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
-use ottla_cluster::features::{Features, Levels, OTTLA_FEATURE};
+use ottla_cluster::features::{Features, Levels, OTTLA_FEATURE, OTTLA_FEATURE_LEVEL_MIN};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::names::METADATA_DIR;
@@ -29,6 +29,7 @@ use super::{
 };
 use crate::limits::{KNOWN_NODES_MAX, LEADER_LIVES};
 use crate::links::Links;
+use crate::migration::OlderNodes;
 
 /// What this node knows of itself and of the others.
 pub(crate) struct LocalNode {
@@ -45,6 +46,7 @@ pub(crate) struct LocalNode {
     pub(crate) voter_requests: VoterRequests,
     pub(crate) handover: Handover,
     pub(crate) searching: SearchingBrokers,
+    pub(crate) older_nodes: OlderNodes,
     /// The failures of Raft's requests to other nodes.
     pub(crate) links: Links,
     state: Mutex<State>,
@@ -154,6 +156,7 @@ impl LocalNode {
             voter_requests: VoterRequests::default(),
             handover: Handover::default(),
             searching: SearchingBrokers::default(),
+            older_nodes: OlderNodes::default(),
             links: Links::default(),
             state,
         }
@@ -454,6 +457,9 @@ impl LocalNode {
 
     /// Remembers the feature levels that a member supports.
     pub(crate) fn note_levels(&self, id: VoterId, levels: Levels) {
+        if levels.min < OTTLA_FEATURE_LEVEL_MIN {
+            self.older_nodes.note_member(id.id);
+        }
         let mut state = self.state();
         if state.levels.len() >= KNOWN_NODES_MAX && !state.levels.contains_key(&id) {
             // Members report them again all the time.

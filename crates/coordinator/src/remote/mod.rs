@@ -245,7 +245,7 @@ impl QuorumClient {
         }
     }
 
-    /// Sends a request to one coordinator: the known leader, or the next one in the list. A coordinator of an earlier release refuses an
+    /// Sends a request to one coordinator: the known leader, or the next one in the list. A coordinator of the last release refuses an
     /// unknown version before it does anything; then older versions are tried in turn.
     pub(crate) async fn attempt<Q: LeaderRequest>(
         &self,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_cluster::acl::Operation::{self, Alter, Describe};
+use ottla_cluster::features::needs_migration;
 use ottla_controller::NEXT_IN_SYNC;
 use ottla_protocol::generated::add_raft_voter::AddRaftVoterRequest;
 use ottla_protocol::generated::alter_partition_reassignments::AlterPartitionReassignmentsRequest;
@@ -158,6 +159,9 @@ impl Dispatch {
             }
             ApiKey::Forward => {
                 let request = decode(r, version)?;
+                if needs_migration(&state.driver.published.image()) {
+                    state.local_node.older_nodes.note_client(connection.client_id());
+                }
                 let identity = admission::client_identity(connection, &request);
                 call.later(forward::forward(state.clone(), connection.id(), identity, request))
             }

@@ -2,7 +2,9 @@
 
 use std::io::IoSlice;
 
+use ottla_cluster::features::OTTLA_FEATURE_LEVEL_MIN;
 use ottla_cluster::image::Resource;
+use ottla_process::health::Health;
 use ottla_storage::files::Open;
 
 use super::*;
@@ -26,19 +28,21 @@ fn load(name: &str) -> FaultyFiles {
 async fn a_directory_from_before_raft_opens_and_goes_on() {
     for name in ["before-raft/clean", "before-raft/unclean"] {
         let files = load(name);
-        let (coordinator, handle) = start(&files);
+        let config = [("broker.session.timeout.ms".to_owned(), "1000".to_owned())].into();
+        let (coordinator, handle) =
+            Coordinator::start(CoordinatorOptions { config, ..options(&files) }).unwrap();
         let image = handle.image();
         assert_eq!(image.index(), 7, "{name}");
         assert_eq!(names(&image), ["orders", "users"], "{name}");
         assert_eq!(image.topic_by_name("orders").unwrap().partitions.len(), 3);
         assert_eq!(image.config(&Resource::Topic("users".to_owned()))["retention.ms"], "1000");
-        assert_eq!(
-            (image.next_producer_id(), image.feature(OTTLA_FEATURE)),
-            (1000, 1),
-            "no level rises by itself"
-        );
+        assert_eq!((image.next_producer_id(), image.feature(OTTLA_FEATURE)), (1000, 1));
         assert_eq!(image.broker(BrokerId(1)).unwrap().epoch, 2);
-        assert_eq!(create(&handle, "new").await, 8, "{name}");
+        assert_eq!(handle.create_topics(creation("early", 1)).await, Err(RequestError::NotLeader));
+        let (mut replica, mut feed) = (ImageReplica::new(image), handle.feed(8));
+        await_migration(&mut replica, &mut feed, &Health::default()).await.unwrap();
+        assert_eq!(replica.image().feature(OTTLA_FEATURE), OTTLA_FEATURE_LEVEL_MIN);
+        assert_eq!(create(&handle, "new").await, 9, "{name}");
         let image = handle.image();
         coordinator.stop().unwrap();
 

@@ -31,6 +31,7 @@ use crate::raft::VoterId;
 mod failover;
 mod invariants;
 mod lasting_faults;
+mod migration;
 mod network;
 mod recovery;
 mod restored;

@@ -7,7 +7,7 @@
 //! | node | check | when |
 //! | --- | --- | --- |
 //! | broker | ApiVersions with cluster id and node id (KIP-1242), before the login | on every connection |
-//! | coordinator | QuorumHello, which needs the login; older coordinators ignore the ids in ApiVersions | at a remembered address |
+//! | coordinator | QuorumHello, which needs the login | at a remembered address |
 //!
 //! At a resolved address, a coordinator needs no further round trip, because each request to it has the cluster id, and each message of
 //! the quorum also has the id of its target. Brokers may use any coordinator of their cluster.
