@@ -237,7 +237,7 @@ pub struct ExplainBrokerResponse {
     pub error_code: i16,
     /// Explanation of the error; null if there is none. (versions 0+, nullable in 0+)
     pub error_message: Option<Str>,
-    /// The release of Ottla that the broker runs, such as `0.1.0`. (versions 0+)
+    /// The release of Ottla that the broker runs, such as `0.2.0`. (versions 0+)
     pub software_version: Str,
     /// How far back the broker remembers errors and writers. (versions 0+)
     pub memory_ms: i64,
@@ -257,7 +257,7 @@ pub struct ExplainBrokerResponse {
     pub remote_storage: Option<Str>,
     /// Why the broker cannot use its bucket; null if it can, or without CheckRemoteStorage. (versions 0+, tag 1, nullable in 0+)
     pub remote_storage_problem: Option<Str>,
-    /// What the bucket is not protected from; null without CheckRemoteStorage. (versions 0+, tag 2, nullable in 0+)
+    /// Always null. (versions 0+, tag 2, nullable in 0+)
     pub remote_storage_warning: Option<Str>,
     /// What the broker knows to be wrong with its storage. (versions 0+, tag 3)
     pub problems: Vec<ExplainedProblem>,
@@ -267,9 +267,9 @@ pub struct ExplainBrokerResponse {
     pub warnings: Vec<ExplainedWarning>,
     /// With IncludeClosedTopics: where a standby differs from its source. The fields are those of AlterCopies. (versions 0+, tag 6)
     pub copy_problems: Vec<ExplainedCopyProblem>,
-    /// With IncludeProblems: what keeps the broker from replicating and committing. Null from earlier releases. (versions 0+, tag 7, nullable in 0+)
+    /// With IncludeProblems: what keeps the broker from replicating and committing. (versions 0+, tag 7, nullable in 0+)
     pub availability: Option<ExplainedAvailability>,
-    /// With IncludeProblems: what has used the disks of the online log directories in the last few seconds. With WrittenTopics, only disks with replicas of those topics. Empty from earlier releases. (versions 0+, tag 8)
+    /// With IncludeProblems: what has used the disks of the online log directories in the last few seconds. With WrittenTopics, only disks with replicas of those topics. (versions 0+, tag 8)
     pub disks: Vec<ExplainedDisk>,
     /// With CheckMetadata: the broker has not reached the controller, so its metadata may be out of date. (versions 0+, tag 9)
     pub metadata_unconfirmed: bool,

@@ -292,7 +292,7 @@ pub enum ApiKey {
     ExplainClients = 1012,
     /// Appends batches of another log at their own offsets, to topics that AlterCopies has closed. Answered when they are committed.
     AppendBatches = 1013,
-    /// Closes topics to clients' writes while another log is copied into them, and opens them afterwards. Actions from 5 on need ottla.version 10, and those from 9 on need 11.
+    /// Closes topics to clients' writes while another log is copied into them, and opens them afterwards.
     AlterCopies = 1014,
     /// Stores a group's offsets from another cluster, for topics that AlterCopies has closed. The group may have members, and offsets that its clients have committed are kept.
     CommitCopiedOffsets = 1015,

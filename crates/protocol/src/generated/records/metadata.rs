@@ -1966,7 +1966,7 @@ pub struct TopicCopyRecord {
     pub sealed: bool,
     /// Copied offsets replace those that clients have committed. (versions 0+, tag 1)
     pub is_failback: bool,
-    /// The CRC-32C of the id of each group that waits for its copied offsets, in ascending order. Empty below ottla.version 12. (versions 0+, tag 2)
+    /// The CRC-32C of the id of each group that waits for its copied offsets, in ascending order. (versions 0+, tag 2)
     pub pending_groups: Vec<i32>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
@@ -2375,7 +2375,7 @@ pub struct CopyRoundRecord {
     pub time_ms: i64,
     /// (versions 0+)
     pub topics: Vec<TopicRound>,
-    /// From ottla.version 11 on: who copies into these topics, and what it reports. (versions 0+, tag 0)
+    /// Who copies into these topics, and what it reports. (versions 0+, tag 0)
     pub statuses: Vec<TopicStatus>,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,

@@ -499,7 +499,7 @@ FieldSchema::new("Note", Type::Bytes, 0, i16::MAX).about("Only the copying progr
 FieldSchema::new("EndOffsets", Type::Int64, 0, i16::MAX).array().about("The log end of each partition when the topic was opened; empty before that."),
 FieldSchema::new("Sealed", Type::Bool, 0, i16::MAX).tag(0, 0, i16::MAX).about("The closed topic has records of its own, and still takes the markers of this cluster's transactions."),
 FieldSchema::new("IsFailback", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX).about("Copied offsets replace those that clients have committed."),
-FieldSchema::new("PendingGroups", Type::Int32, 0, i16::MAX).array().tag(2, 0, i16::MAX).about("The CRC-32C of the id of each group that waits for its copied offsets, in ascending order. Empty below ottla.version 12."),
+FieldSchema::new("PendingGroups", Type::Int32, 0, i16::MAX).array().tag(2, 0, i16::MAX).about("The CRC-32C of the id of each group that waits for its copied offsets, in ascending order."),
 ],
 recode: recode::<crate::generated::records::metadata::TopicCopyRecord>,
 decode: decode::<crate::generated::records::metadata::TopicCopyRecord>,
@@ -657,7 +657,7 @@ pub(super) static COPY_ROUND_RECORD: Schema = Schema {
         FieldSchema::new("Statuses", Type::Struct(&TOPIC_STATUS), 0, i16::MAX)
             .array()
             .tag(0, 0, i16::MAX)
-            .about("From ottla.version 11 on: who copies into these topics, and what it reports."),
+            .about("Who copies into these topics, and what it reports."),
     ],
     recode: recode::<crate::generated::records::metadata::CopyRoundRecord>,
     decode: decode::<crate::generated::records::metadata::CopyRoundRecord>,

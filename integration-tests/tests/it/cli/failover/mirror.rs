@@ -1,6 +1,6 @@
 //! A mirror whose topics come and go, and a standby that people change.
 
-use ottla_integration_tests::cli::{lines_of, spawn, standby_health, standby_problems};
+use ottla_integration_tests::cli::{lines_of, spawn, standby_problems};
 use ottla_integration_tests::release_data;
 
 use super::*;
