@@ -80,7 +80,10 @@ impl Controller<'_> {
                 soft_state.touch(id, before.epoch, UNKNOWN_INDEX, now_ms);
                 return self.register_again(request, before);
             }
-            if soft_state.is_alive(id, before.epoch, now_ms) {
+            // A dead broker leaves the ISRs first, or it would be their last member.
+            let is_early = !before.fenced && soft_state.has_other_dead_broker(&self.image, id, now_ms);
+            if is_early || soft_state.is_alive(id, before.epoch, now_ms) {
+                soft_state.note_successor(id);
                 return refused(ErrorCode::DuplicateBrokerRegistration);
             }
         }

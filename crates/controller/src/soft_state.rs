@@ -57,6 +57,8 @@ struct BrokerSession {
     shutdown_index: Option<i64>,
     /// Whether it still led a partition at its last heartbeat in controlled shutdown.
     is_handing_over: bool,
+    /// Whether another process of the broker waits to register.
+    has_successor: bool,
 }
 
 impl BrokerSession {
@@ -74,6 +76,7 @@ impl BrokerSession {
             reset_ms: None,
             shutdown_index: None,
             is_handing_over: false,
+            has_successor: false,
         }
     }
 
@@ -157,6 +160,21 @@ impl SoftState {
     pub(super) fn is_alive(&self, id: BrokerId, epoch: i64, now_ms: i64) -> bool {
         let session = self.sessions.get(&id).filter(|session| session.epoch == epoch);
         session.is_some_and(|session| now_ms < session.deadline_ms(self.session_ms))
+    }
+
+    /// Whether the next tick fences a broker other than `id` that has not restarted.
+    pub(super) fn has_other_dead_broker(&self, image: &MetadataImage, id: BrokerId, now_ms: i64) -> bool {
+        self.sessions.iter().any(|(other, session)| {
+            *other != id
+                && !session.has_successor
+                && session.deadline_ms(self.session_ms) <= now_ms
+                && image.broker(*other).is_some_and(|it| !it.fenced && it.epoch == session.epoch)
+        })
+    }
+
+    /// Another process of the broker has to wait for the end of this session.
+    pub(super) fn note_successor(&mut self, id: BrokerId) {
+        self.sessions.entry(id).and_modify(|session| session.has_successor = true);
     }
 
     /// A broker was heard from, and has read the metadata up to `metadata_index`.
@@ -249,7 +267,10 @@ impl SoftState {
             registered.is_some_and(|broker| !broker.fenced || now_ms < session.deadline_ms(session_ms))
         });
         let expired = self.sessions.iter().filter(|(_, session)| session.deadline_ms(session_ms) <= now_ms);
-        expired.map(|(id, _)| *id).collect()
+        let mut expired: Vec<_> = expired.map(|(id, session)| (session.has_successor, *id)).collect();
+        // The last one stays in the ISRs. After a crash of the whole cluster, that has to be a broker which is back.
+        expired.sort_unstable();
+        expired.into_iter().map(|(_, id)| id).collect()
     }
 
     /// Housekeeping is done: schedules the next one.

@@ -206,6 +206,28 @@ fn a_new_controller_gives_every_broker_a_whole_session() {
 }
 
 #[test]
+fn after_a_crash_of_all_brokers_one_that_has_restarted_stays_in_sync() {
+    let mut c = Cluster::with_topic(3, &[1, 2, 3]);
+    c.soft_state = SoftState::new(c.script.image(), &c.script.settings, c.now_ms);
+    c.pass(3_999, &[]);
+    c.now_ms += 1;
+    c.admit(1, 2);
+    c.pass(1, &[]);
+    c.admit(1, 2);
+    c.beat(1);
+    c.show();
+    c.check(
+        "admit 1 DUPLICATE_BROKER_REGISTRATION
+        broker 2 is fenced: its session expired
+        broker 3 is fenced: its session expired
+        broker 1 is fenced: its session expired
+        admit 1 NONE
+        beat 1 NONE
+        a-0 led by 1 in 2/4 of 1,2,3 isr 1",
+    );
+}
+
+#[test]
 fn who_went_with_the_controller_before_has_no_session_with_the_next() {
     let mut c = Cluster::with_topic(3, &[1, 2, 3]);
     c.now_ms = 1_000_000;
