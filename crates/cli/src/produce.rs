@@ -366,24 +366,20 @@ async fn send_all(
     Ok(())
 }
 
-/// Checks input that can be read twice before any of it is sent. Plain lines can only be refused if they are damaged, and a
-/// transaction is aborted anyway.
+/// Checks input that can be read twice before any of it is sent. Plain lines that are not decoded can only be refused if they are
+/// damaged, and a transaction is aborted anyway.
 async fn check_files(args: &ProduceArgs, checks: &mut Checks<'_>) -> Result<()> {
     let is_structured = args.json || args.key_separator.is_some() || args.encoding.has_value();
     let stdin = platform::stdin_file()
         .ok()
         .filter(|it| args.files.is_empty() && it.metadata().is_ok_and(|it| it.is_file()));
-    if !is_structured
-        || args.whole
-        || args.transaction
-        || stdin.is_none() && !input::are_regular_files(&args.files)
-    {
+    if args.whole || args.transaction || stdin.is_none() && !input::are_regular_files(&args.files) {
         return Ok(());
     }
     let start = stdin.as_ref().map(|mut file| file.stream_position()).transpose()?;
     for input in Input::open(&args.files)? {
         let (mut lines, mut json) = (input.lines(args.exact).await?, JsonReader::default());
-        while lines.advance().await? {
+        while lines.advance().await? && (is_structured || lines.is_text()) {
             let where_from = || format!("nothing was sent: {}", location(&lines));
             if let Some(mut parsed) = read(args, &mut json, &lines).with_context(where_from)? {
                 prepare(args, &mut parsed, checks).await.with_context(where_from)?;

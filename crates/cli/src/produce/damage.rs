@@ -22,6 +22,8 @@ pub fn check(args: &ProduceArgs, line: &[u8], record: &ParsedRecord) -> Result<(
         args.timestamp.is_none() && record.timestamp_ms.is_some_and(|ms| LIKELY_SECONDS.contains(&ms));
     let problem = if is_in_seconds && !is_own_export(line) {
         "the timestamp looks like seconds, but milliseconds are expected: multiply it by 1000"
+    } else if is_utf16(line) {
+        "the input looks like UTF-16 without a byte order mark: convert it to UTF-8, for example with `iconv -f UTF-16LE -t UTF-8`"
     } else if parts.any(is_damaged) && !is_own_export(line) {
         "the record contains the replacement character U+FFFD, so the exporting tool has probably damaged binary data: export with `ottla consume --output json`"
     } else if args.key_separator.is_some()
@@ -38,6 +40,12 @@ pub fn check(args: &ProduceArgs, line: &[u8], record: &ParsedRecord) -> Result<(
 /// Control characters, except white space, escapes for colours, and separators of fields.
 pub(super) fn is_binary(byte: u8) -> bool {
     matches!(byte, 0..=0x08 | 0x0e..=0x1a)
+}
+
+/// Whether zero bytes alternate with bytes of text.
+fn is_utf16(line: &[u8]) -> bool {
+    let is_character = |pair: &[u8; 2]| pair.contains(&0) && !pair.iter().copied().all(is_binary);
+    line.len() >= 4 && line.array_windows().all(is_character)
 }
 
 /// Binary data may contain the same three bytes by chance, but is not valid UTF-8.

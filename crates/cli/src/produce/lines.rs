@@ -84,6 +84,11 @@ impl Lines {
         self.number
     }
 
+    /// Whether the first line has begun with a byte order mark.
+    pub fn is_text(&self) -> bool {
+        self.text.is_some()
+    }
+
     /// The last line, without its end.
     pub fn line(&self) -> &[u8] {
         &self.line

@@ -76,6 +76,8 @@ fn damaged_and_incomplete_records_are_refused() {
     }
     check(&broker, "t --json", r#"{"value":"\ufffd","offset":0,"timestamp_ms":5}"#, None);
     check(&broker, "t", "a log line with \u{fffd}", None);
+    refused(&broker, "t", "h\0i\0\n\0", "UTF-16 without a byte order mark");
+    check(&broker, "t", "\0\0\0a", None);
 }
 
 #[test]
@@ -96,7 +98,11 @@ fn a_file_is_checked_before_its_first_record_is_sent() {
     };
     assert!(text(&redirected(&export, 0).stderr).contains("nothing was sent"));
     assert!(redirected(&file("header\n{\"value\":\"b\"}\n"), 7).status.success());
-    assert_eq!(run(&broker, "consume t", "", 0).0, "b\n");
+    let undecodable = file("\u{feff}a\nb\0\n");
+    refused(&broker, &format!("t {}", undecodable.path().display()), "", "line 2 has zero bytes");
+    let plain = file("c\nd\n").reopen().expect("a file");
+    assert!(command(&broker, &["produce", "t"]).stdin(plain).status().expect("it runs").success());
+    assert_eq!(run(&broker, "consume t", "", 0).0, "b\nc\nd\n");
 }
 
 #[test]
