@@ -22,6 +22,8 @@ use crate::session::Session;
 
 /// The feature whose level determines what Ottla's nodes may write. Kafka has no feature with this name.
 const OTTLA_FEATURE: &str = "ottla.version";
+/// The level of this release.
+const OTTLA_FEATURE_LEVEL: i16 = 14;
 
 /// How long to look for a controller. If one has died, another is elected within this time.
 const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -265,6 +267,11 @@ async fn upgrade(name: &str, dry_run: bool, yes: bool, session: &mut Session) ->
     })?;
     let level = feature.supported.1;
     let word = if feature.finalized.is_some_and(|finalized| finalized >= level) {
+        anyhow::ensure!(
+            name != OTTLA_FEATURE || level >= OTTLA_FEATURE_LEVEL,
+            "{name} stays at level {level}, because a broker still runs an earlier release: upgrade all nodes, and then run this command \
+             again to finalize level {OTTLA_FEATURE_LEVEL}"
+        );
         "is finalized already"
     } else if dry_run {
         admin.validate_feature(name, level).await?;

@@ -111,8 +111,9 @@ fn as_ms(time: Duration) -> i64 {
 fn advice(level: i16) -> String {
     format!(
         "the cluster has {OTTLA_FEATURE} {level}, and this release needs {OTTLA_FEATURE_LEVEL_MIN}. The level is raised automatically when \
-         a majority of the coordinators runs this release and no older node is running. Either stop all nodes and start them with this \
-         release, or first run {LAST_RELEASE} on all nodes and finalize its level with `ottla cluster upgrade`"
+         a majority of the coordinators runs this release and no older node is running. If older nodes are still running, either \
+         stop all nodes and start them with this release, or first run {LAST_RELEASE} on all nodes and finalize its level with \
+         `ottla cluster upgrade`"
     )
 }
 

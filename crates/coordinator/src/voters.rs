@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_cluster::features::COORDINATOR_FEATURE;
+use ottla_cluster::features::needs_migration;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::topic_name::METADATA_TOPIC;
 use ottla_process::config::VOTERS_MAX;
@@ -40,7 +41,8 @@ pub(crate) fn describe(
     request: &DescribeQuorumRequest,
     now_ms: i64,
 ) -> Result<DescribeQuorumResponse, RequestError> {
-    let report = local_node.report().ok_or(RequestError::NotLeader)?;
+    // A leader that waits for the migration decides nothing, so `ottla health` must not count it as a controller.
+    let report = local_node.report().filter(|_| !needs_migration(image)).ok_or(RequestError::NotLeader)?;
     let (term, committed) = (report.term, report.committed);
     let mut topics = Vec::new();
     for topic in &request.topics {

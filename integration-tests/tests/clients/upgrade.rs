@@ -26,7 +26,7 @@ const VERSIONS: [(&str, bool); 3] = [("2026-11-22", false), ("2026-12-22", true)
 const RELEASED: &str = "2026-12-23";
 
 /// Runs `ottla`, and returns its output or its errors.
-fn ottla(bootstrap: &str, arguments: &[&str]) -> Result<String, String> {
+pub fn ottla(bootstrap: &str, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(built("ottla"));
     command.args(["--bootstrap", bootstrap]).args(arguments).env("OTTLA_CONFIG", "/dev/null");
     let output = command.output().expect("it starts");

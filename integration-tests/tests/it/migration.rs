@@ -15,8 +15,9 @@ fn await_isrs(bootstrap: &String, count: usize) {
         let output = cli::run(bootstrap, &["topic", "describe", "orders", "--output", "json"]);
         let rows: Vec<serde_json::Value> =
             cli::text(&output.stdout).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-        let is_in_sync =
-            |row: &serde_json::Value| row["isr"].as_array().is_some_and(|isr| isr.len() == count);
+        let is_in_sync = |row: &serde_json::Value| {
+            row["in_sync_replicas"].as_array().is_some_and(|isr| isr.len() == count)
+        };
         (rows.len() == 6 && rows.iter().all(is_in_sync)).then_some(())
     });
 }

@@ -20,7 +20,7 @@ use ottla_broker_node::membership::stale_directories;
 use ottla_broker_replicas::disks::directories::{LockedDirectories, OpenDirectories};
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_broker_services::security::listener_security::bind;
-use ottla_cluster::features::Features;
+use ottla_cluster::features::{Features, needs_migration};
 use ottla_cluster::image::{MetadataImage, Resource};
 use ottla_coordinator::{
     ControllerListeners, Coordinator, CoordinatorHandle, CoordinatorOptions, ImageReplica, MetadataFeed,
@@ -179,6 +179,10 @@ pub(crate) async fn join(
     }
     let mut followed = ImageReplica::new(handle.local_image().unwrap_or_default());
     let mut feed = handle.feed(followed.next_index());
+    if handle.is_alone() && needs_migration(followed.image()) {
+        // The migration cannot be undone, so a start that is going to fail does so before it.
+        authorization::check_entries(config, followed.image())?;
+    }
     await_migration(&mut followed, &mut feed, &shell.health).await?;
     let OpenDirectories { directories, found, metadata, absent } = dirs.open(config.node_id, &cluster_id)?;
     let directory_ids: Vec<Uuid> = directories.iter().map(|d| d.meta().directory_id).collect();

@@ -10,7 +10,7 @@ use ottla_integration_tests::{Cluster, broker, cluster_data, wait_until};
 
 use super::WAIT_MAX;
 use crate::cluster::history::History;
-use crate::upgrade::finalize;
+use crate::upgrade::{finalize, ottla};
 
 fn started_with_the_last_release() -> Cluster {
     let mut cluster = cluster_data::unpack();
@@ -73,6 +73,7 @@ fn upgraded_nodes_wait_unchanged_until_the_last_release_finalizes_its_level() {
     cluster.nodes().for_each(Node::wait_ready);
     history.wait_for_full_isrs();
     assert_eq!(finalized_level(&cluster), LOWEST_LEVEL);
+    assert!(finalize(&bootstrap).is_err(), "older nodes still run, so the upgrade is not complete");
     cluster_data::check(&cluster.bootstrap());
     history.end();
 }
@@ -89,6 +90,7 @@ fn the_level_is_raised_once_the_last_older_node_has_stopped() {
     let is_named = |node: &Node| node.log_text().matches("broker-1 runs an earlier release").count() > 1;
     wait_until(WAIT_MAX, "two warnings", || coordinators.iter().any(is_named).then_some(()));
     assert!(!coordinators.iter().chain(&brokers[1..]).any(Node::is_ready));
+    assert!(ottla(&brokers[0].address(), &["health"]).is_err(), "no controller makes decisions");
 
     brokers[0].kill();
     brokers[0].use_programs(&broker::programs());
