@@ -24,6 +24,8 @@ pub const OTTLA_FEATURE_LEVEL: i16 = 14;
 /// From this level on the defaults apply on which nodes must agree, such as two in-sync replicas for a partition with three. A leader with
 /// the earlier default would commit alone, while the controller counts the replicas that have left its ISR as eligible.
 pub const SAFE_DEFAULTS_LEVEL: i16 = 14;
+/// From this level on a journal has several frames in flight. The last release cannot read their format.
+pub const OVERLAPPING_FRAMES_LEVEL: i16 = 14;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
 /// Every broker lists this feature, because a controller of the last release otherwise refuses access control entries for networks.

@@ -1,82 +1,72 @@
-//! Group commit in one log directory: decides which partitions share a sync of the journal, and when segments follow. It has no threads
-//! and no clock. Each call tells its owner what [`Work`] has become due: the broker does that on threads, the simulation by timers.
+//! The committer of one log directory: it keeps the partitions that wait for a sync, and turns them into [`Job`]s as `plan` decides. It has
+//! no threads and no clock. The broker does the jobs on a pool of threads, and the simulation by timers.
 //!
-//! * A partition that asks for a sync is in the queue, is named in a [`Work::Alone`], or asks again at the end of its running flush.
-//! * The partitions of one request enter the queue together, and a group goes to the journal as a whole or not at all.
-//! * While the queue is not empty, a group runs, or work is due that will start one.
+//! A call that returns `true` asks for a thread, which calls [`Committer::next`] until there is no job left. The pacer decides who is a
+//! light writer. Internal topics, and partitions that have only transaction markers to sync, are always light.
 //!
-//! # Light and heavy writers
+//! * A partition that asks for a sync waits here once, or asks again when the flush that keeps it busy has ended.
+//! * The partitions of one request begin to wait together.
+//! * While a job may begin, a thread is on its way, or a job is ending.
 //!
-//! Without a backlog, all partitions share the light lane, whose frames go to the device at once. In a backlog,
-//! those that cause it (see `shares`) move to the heavy lanes. Their groups wait for the pacer and are cut into
-//! small frames, between which the light lane gets its turn. Internal topics, and partitions that have only
-//! transaction markers to sync, are always light.
-//!
-//! If the disk lacks bandwidth and the backlog is deep, a heavy group bypasses the journal. Its segments are
-//! written back together and then synced one by one; the first sync commits the file system's metadata for all.
-//!
-//! `state` is taken under a partition's lock, and before the journal's and a partition's flush gate.
+//! `state` is taken under a partition's lock, and before the journal's locks, the pacer's and a partition's flush gate. No permit is
+//! dropped under it.
 
-mod queue;
-mod shares;
+mod job;
+mod plan;
 
-use std::cell::LazyCell;
+use std::collections::VecDeque;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_cluster::topic_name::is_internal;
-use ottla_storage::journal::{Journal, WriterClass};
-use ottla_storage::pacing::DeviceState;
+use ottla_storage::journal::Journal;
+use ottla_storage::pacing::{DeviceState, WriterClass};
 
 use crate::Partition;
-use crate::flush::{Flush, FlushPermit, Route};
+use crate::flush::{Flush, FlushPermit};
 
-use queue::{Lane, Queue, class_of};
-use shares::Shares;
+use job::Stage;
+pub use job::{Job, JobKind};
+use plan::{Device, Plan, Room, Waiting, plan};
+pub use plan::{GROUP_PARTITIONS_MAX, Route};
 
-/// How many groups may run: a light one, and two heavy ones, of which one builds its frame while the other's is
-/// written.
-pub const LANES: usize = 3;
-/// The lane of light writers.
-pub const LIGHT_LANE: usize = 0;
-/// Most partitions of a group.
-pub const GROUP_PARTITIONS_MAX: usize = 4096;
-/// A group takes no more partitions once it has this many bytes. This limits the memory of its frame.
-const GROUP_BYTES_MAX: u64 = 12 << 20;
-/// The same for a group that bypasses the journal. This limits how long its first partition waits.
-const BYPASS_BYTES_MAX: u64 = 64 << 20;
-/// A second group costs another sync, so it begins only if writing its bytes takes as long as this many.
-const OVERLAP_SYNCS_MIN: u64 = 32;
+/// Syncs of single partitions that run simultaneously, of each kind. Paced ones exceed this if the device needs more to stay busy.
+const SYNCS_MIN: usize = 2;
+const PACED_SYNCS_MAX: usize = 32;
+/// Creating the journal's file costs about what it saves in so many syncs of lone partitions.
+const LONE_SYNCS_MIN: u64 = 64;
 /// Groups wait for room in the journal for so many ticks. Then they go without it: only a flush shows whether the disk hangs.
 const ROOM_TICKS_MAX: u8 = 2;
 
-/// What the owner has to do. Work that is due again before it has begun is done once; work that is running is done once more afterwards.
-#[derive(Debug)]
-pub enum Work {
-    /// [`Flush::alone`].
-    Alone(Arc<Partition>),
-    /// [`GroupCommit::begin_group`] in this lane, [`Flush::sync`] and [`GroupCommit::end_group`].
-    Group(usize),
-    /// [`GroupCommit::write_back`].
-    WriteBack,
-}
+const CLASSES: [WriterClass; 2] = [WriterClass::Light, WriterClass::Heavy];
 
 /// The syncs of one log directory.
 #[derive(Debug)]
-pub struct GroupCommit {
+pub struct Committer {
     journal: Arc<Journal>,
     state: Mutex<State>,
-    /// The next write-back looks for idle buffers and dirty segments.
-    is_sweep_due: AtomicBool,
-    /// The next write-back retires a file although it is not full.
-    is_retirement_due: AtomicBool,
+    /// By [`WriterClass`]. Held while a frame takes its tickets and is placed, and so before a partition's lock.
+    turns: [Mutex<()>; 2],
 }
 
 #[derive(Debug, Default)]
 struct State {
-    queue: Queue,
-    shares: Shares,
+    /// By [`WriterClass`].
+    lines: [Line; 2],
+    /// The partitions that are to get a [`JobKind::Sync`].
+    syncs: VecDeque<Arc<Partition>>,
+    /// Those for a [`JobKind::PacedSync`], the light writers first.
+    paced_syncs: VecDeque<Arc<Partition>>,
+    /// The kind and the bytes of each job that has not ended.
+    running: Vec<(JobKind, u64)>,
+    /// Jobs whose partitions become free one by one. A group that began now would get only some of them.
+    ending: usize,
+    /// As of the last call of [`Committer::next`].
+    device: DeviceState,
+    is_thread_wanted: bool,
+    lone_syncs: u64,
+    is_retirement_due: bool,
+    is_sweep_due: bool,
     /// For how many ticks the journal has been full.
     full_ticks: u8,
     /// The last retirement has failed, so it is tried again only at a tick.
@@ -84,12 +74,57 @@ struct State {
     is_stopped: bool,
 }
 
-impl GroupCommit {
+/// The partitions of one class that wait for a plan.
+#[derive(Debug, Default)]
+struct Line {
+    partitions: Vec<Arc<Partition>>,
+    /// About the bytes of their tails.
+    size_bytes: u64,
+    /// Whether one has joined since the last plan that may need a sync of its own.
+    has_long_tail: bool,
+}
+
+fn is_light(partition: &Arc<Partition>) -> bool {
+    partition.flushing().queued_as() == Some(WriterClass::Light)
+}
+
+impl State {
+    /// The number and the bytes of the running jobs of some kinds.
+    fn running(&self, is_meant: impl Fn(JobKind) -> bool) -> (usize, u64) {
+        let meant = self.running.iter().filter(|(kind, _)| is_meant(*kind));
+        meant.fold((0, 0), |(count, sum), (_, size_bytes)| (count + 1, sum + size_bytes))
+    }
+
+    fn may_sync(&self) -> bool {
+        !self.syncs.is_empty() && self.running(|kind| kind == JobKind::Sync).0 < SYNCS_MIN
+    }
+
+    fn may_sync_paced(&self) -> bool {
+        let Some(first) = self.paced_syncs.front() else { return false };
+        let (count, size_bytes) = self.running(|kind| kind == JobKind::PacedSync);
+        count < SYNCS_MIN
+            || count < PACED_SYNCS_MAX && (is_light(first) || size_bytes < self.device.window_bytes)
+    }
+
+    /// Begins a job with those of the partitions that are not busy.
+    fn start(&mut self, kind: JobKind, partitions: impl IntoIterator<Item = Arc<Partition>>) -> Job {
+        let is_exclusive = !matches!(kind, JobKind::Group(_, Route::Frame | Route::PacedFrame));
+        let take = |partition: Arc<Partition>| {
+            partition.flushing().leave_queue();
+            FlushPermit::try_take(partition, is_exclusive)
+        };
+        let members: Vec<_> = partitions.into_iter().filter_map(take).collect();
+        let size_bytes = members.iter().map(|member| member.unsynced_bytes()).sum();
+        self.running.push((kind, size_bytes));
+        Job { kind, size_bytes, flush: Flush::new(members), stage: Stage::Planned }
+    }
+}
+
+impl Committer {
     /// For the directory of this journal.
     #[must_use]
     pub fn new(journal: Arc<Journal>) -> Self {
-        let (is_sweep_due, is_retirement_due) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { journal, state: Mutex::default(), is_sweep_due, is_retirement_due }
+        Self { journal, state: Mutex::default(), turns: Default::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -97,173 +132,236 @@ impl GroupCommit {
     }
 
     /// Has everything synced that was appended to the partitions of a request. Takes none of their locks.
-    pub fn request(&self, partitions: &[Arc<Partition>], schedule: &mut dyn FnMut(Work)) {
-        let limits = self.journal.limits();
-        let tails = partitions.iter().filter_map(|partition| partition.flushing().tail_bytes());
-        let (count, size_bytes) = tails.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes));
-        let are_short = size_bytes <= count * self.journal.break_even_bytes();
-        // A follower's fetch may have both kinds.
-        let is_short = |tail_bytes| are_short || tail_bytes <= limits.entry_bytes / 4;
-        let device = LazyCell::new(|| self.journal.pacer().device());
-        let mut joining = Vec::with_capacity(partitions.len());
+    #[must_use = "true asks for a thread"]
+    pub fn request(&self, partitions: &[Arc<Partition>]) -> bool {
         let mut state = self.lock();
-        for partition in partitions {
-            let (flushing, new_bytes) = (partition.flushing(), partition.flushing().take_new_bytes());
-            // The tail of a waiting heavy partition may outgrow the journal, since its group can bypass that. Large
-            // batches are not buffered, so each sync of such a group would have to write those that came during the one before.
-            let may_grow = || {
-                flushing.queued_as() == Some(WriterClass::Heavy)
-                    && device.lacks_bandwidth()
-                    && new_bytes <= limits.entry_bytes
-            };
-            if !(flushing.tail_bytes().is_some_and(is_short) || may_grow()) {
-                schedule(Work::Alone(partition.clone()));
-            } else if !state.is_stopped {
-                joining.push((partition, new_bytes));
-            }
+        self.enqueue(&mut state, partitions);
+        self.asks_for_thread(&mut state)
+    }
+
+    /// Like [`Committer::request`], for a thread that does the first urgent job itself.
+    #[must_use = "true asks for another thread"]
+    pub fn request_here(&self, partitions: &[Arc<Partition>]) -> (Option<Job>, bool) {
+        let mut state = self.lock();
+        self.enqueue(&mut state, partitions);
+        (self.take_job(&mut state, true), self.asks_for_thread(&mut state))
+    }
+
+    fn enqueue(&self, state: &mut State, partitions: &[Arc<Partition>]) {
+        if state.is_stopped {
+            return;
         }
-        let waiting_bytes = state.queue.size_bytes() + joining.iter().map(|it| it.1).sum::<u64>();
-        let has_backlog = waiting_bytes > limits.backlog_bytes || self.journal.is_full(WriterClass::Heavy);
-        if has_backlog {
-            state.shares.add(joining.iter().map(|(partition, new_bytes)| (partition.key(), *new_bytes)));
+        let limits = self.journal.limits();
+        let is_small = |partition: &Partition| partition.flushing().append_bytes() <= limits.entry_bytes;
+        let appended: Vec<_> = partitions.iter().map(|it| (it, it.flushing().take_new_bytes())).collect();
+        // Large batches do not use the journal, so they are no backlog for small ones.
+        let mut small_bytes = state.lines.iter().map(|line| line.size_bytes).sum::<u64>();
+        small_bytes += state.running(|kind| matches!(kind, JobKind::Group(..))).1;
+        let mut large_bytes = state.running(|kind| kind == JobKind::PacedSync).1;
+        for (partition, new_bytes) in &appended {
+            *(if is_small(partition) { &mut small_bytes } else { &mut large_bytes }) += new_bytes;
         }
-        for (partition, new_bytes) in joining {
-            if let Some(class) = partition.flushing().queued_as() {
-                state.queue.grow(class, new_bytes);
+        let is_crowded = small_bytes > limits.backlog_bytes || self.journal.is_full(WriterClass::Heavy);
+        let has_large_backlog = small_bytes + large_bytes > limits.backlog_bytes;
+        let is_in_backlog = |partition: &Partition| is_crowded || has_large_backlog && !is_small(partition);
+        let writer = |partition: &Partition| (partition.key().topic_id, partition.key().index);
+        let mut shares =
+            appended.iter().any(|(it, _)| is_in_backlog(it)).then(|| self.journal.pacer().shares());
+        if let Some(shares) = &mut shares {
+            shares.add(appended.iter().map(|(partition, new_bytes)| (writer(partition), *new_bytes)));
+        }
+        for (partition, new_bytes) in appended {
+            let flushing = partition.flushing();
+            if let Some(class) = flushing.queued_as() {
+                let line = &mut state.lines[class as usize];
+                // It may wait for a sync of its own instead, or in another directory if it was just moved.
+                line.size_bytes += if line.partitions.is_empty() { 0 } else { new_bytes };
                 continue;
             }
-            let is_light = !has_backlog
-                || !partition.flushing().has_records()
-                || is_internal(&partition.key().topic)
-                || state.shares.is_light(partition.key());
-            state.queue.push(if is_light { WriterClass::Light } else { WriterClass::Heavy }, partition);
+            let is_heavy = is_in_backlog(partition)
+                && flushing.has_records()
+                && !is_internal(&partition.key().topic)
+                && shares.as_ref().is_some_and(|shares| !shares.is_light(writer(partition)));
+            let class = if is_heavy { WriterClass::Heavy } else { WriterClass::Light };
+            if !flushing.defer_if_busy() && flushing.try_queue(class) {
+                let line = &mut state.lines[class as usize];
+                line.partitions.push(partition.clone());
+                line.size_bytes += partition.unsynced_bytes();
+                line.has_long_tail |= flushing.tail_bytes().is_none_or(|bytes| bytes > limits.entry_bytes);
+            }
         }
-        self.schedule_groups(state, schedule);
     }
 
-    fn overlap_bytes(&self) -> u64 {
-        OVERLAP_SYNCS_MIN * self.journal.break_even_bytes()
+    fn device(&self, state: &State, class: WriterClass) -> Device {
+        let room = if self.journal.is_full(class) {
+            if state.is_stuck || state.full_ticks >= ROOM_TICKS_MAX { Room::Never } else { Room::Soon }
+        } else if self.journal.has_files() || state.lone_syncs >= LONE_SYNCS_MIN || !state.running.is_empty()
+        {
+            Room::Free
+        } else {
+            Room::Uncreated
+        };
+        let frames_max = if self.journal.overlaps_frames() { state.device.frames_max } else { 1 };
+        Device {
+            class,
+            state: DeviceState { frames_max, ..state.device },
+            limits: self.journal.limits(),
+            break_even_bytes: self.journal.break_even_bytes(),
+            room,
+            groups: state.running(|kind| matches!(kind, JobKind::Group(own, _) if own == class)).0,
+        }
     }
 
-    fn schedule_groups(&self, state: MutexGuard<'_, State>, schedule: &mut dyn FnMut(Work)) {
-        let lanes =
-            [WriterClass::Light, WriterClass::Heavy].map(|it| state.queue.due_lane(it, self.overlap_bytes()));
-        drop(state);
-        lanes.into_iter().flatten().map(Work::Group).for_each(schedule);
+    /// Whether a plan for the class may begin anything.
+    fn is_plan_due(&self, state: &State, class: WriterClass) -> bool {
+        let line = &state.lines[class as usize];
+        !line.partitions.is_empty()
+            && (line.has_long_tail || self.device(state, class).has_slot(line.size_bytes))
     }
 
-    /// Begins the flush of the partitions that wait. `None` if they go on waiting, or are better synced one by one.
-    #[must_use = "hand it to end_group"]
-    pub fn begin_group(&self, lane: usize, schedule: &mut dyn FnMut(Work)) -> Option<Flush> {
-        let device = self.journal.pacer().device();
-        let (mut state, class) = (self.lock(), class_of(lane));
-        assert_eq!(state.queue.lanes[lane], Lane::Idle, "a lane has one group at a time");
-        let is_deep = |(logs, size_bytes)| self.journal.limits().is_deep_backlog(logs, size_bytes);
-        let bypasses =
-            class == WriterClass::Heavy && device.lacks_bandwidth() && is_deep(state.queue.free(class));
-        let may_wait = state.queue.len(class) > 1 && !state.is_stuck && state.full_ticks < ROOM_TICKS_MAX;
-        if may_wait && !bypasses && self.journal.is_full(class) {
-            schedule(Work::WriteBack);
-            return None;
-        }
-        if state.queue.lanes.contains(&Lane::Ending) {
-            return None;
-        }
-        let bytes_max = if bypasses { BYPASS_BYTES_MAX } else { GROUP_BYTES_MAX };
-        let mut members = state.queue.take(lane, self.overlap_bytes(), bytes_max);
-        if members.is_empty() {
-            return None;
-        }
-        self.schedule_groups(state, schedule);
-        let watch = members[0].watch();
-        let route =
-            if bypasses { Route::Segments } else { self.route(device, class, &mut members, schedule) };
-        let flush = Flush::begin(members, route, watch);
-        if flush.is_empty() {
-            self.end_group(lane, flush, schedule);
-            return None;
-        }
-        Some(flush)
+    fn due_write_back(&self, state: &State) -> Option<JobKind> {
+        let retires = state.is_retirement_due || !state.is_stuck && self.journal.wants_retiring();
+        let due =
+            if retires { Some(JobKind::Retirement) } else { state.is_sweep_due.then_some(JobKind::Sweep) };
+        due.filter(|_| state.running(|kind| matches!(kind, JobKind::Retirement | JobKind::Sweep)).0 == 0)
     }
 
-    /// Decides whether a group goes to the journal, and removes the members that need a flush of their own.
-    fn route(
-        &self,
-        device: DeviceState,
-        class: WriterClass,
-        members: &mut Vec<FlushPermit>,
-        schedule: &mut dyn FnMut(Work),
-    ) -> Route {
-        let (mut alone, mut size_bytes) = (Vec::new(), 0);
-        members.retain(|member| {
-            let mut inner = member.state().lock_to_look();
-            let tail = inner.core.slot.log().filter(|log| log.wants_sync()).map(|log| log.tail_bytes());
-            alone.extend((tail == Some(None)).then(|| Arc::clone(member)));
-            size_bytes += tail.flatten().unwrap_or(0);
-            tail.flatten().is_some()
-        });
-        let is_chosen = !members.is_empty() && self.journal.chooses(device, class, members.len(), size_bytes);
-        // A lone partition is synced in the lane, so that those that come meanwhile gather. On a saturated disk
-        // that would take too long for light writers.
-        if !is_chosen && (members.len() > 1 || class == WriterClass::Light && device.is_saturated) {
-            alone.extend(members.drain(..).map(|member| Arc::clone(&member)));
-        }
-        alone.into_iter().map(Work::Alone).for_each(schedule);
-        if is_chosen { Route::Journal(self.journal.clone(), class) } else { Route::Segments }
+    /// True if a job may begin, and no thread is on its way yet.
+    fn asks_for_thread(&self, state: &mut State) -> bool {
+        let asks = !state.is_thread_wanted
+            && state.ending == 0
+            && !state.is_stopped
+            && (CLASSES.iter().any(|class| self.is_plan_due(state, *class))
+                || state.may_sync()
+                || state.may_sync_paced()
+                || self.due_write_back(state).is_some());
+        state.is_thread_wanted |= asks;
+        asks
     }
 
-    /// Ends the flush of a group, after [`Flush::sync`].
-    pub fn end_group(&self, lane: usize, mut flush: Flush, schedule: &mut dyn FnMut(Work)) {
-        flush.tell(true);
-        self.lock().queue.lanes[lane] = Lane::Ending;
-        drop(flush);
+    /// The next job, and whether another thread is needed for the one after it.
+    #[must_use = "true asks for another thread"]
+    pub fn next(&self) -> Option<(Job, bool)> {
         let mut state = self.lock();
-        state.queue.lanes[lane] = Lane::Idle;
-        if !state.is_stuck && self.journal.wants_retiring() {
-            schedule(Work::WriteBack);
+        state.is_thread_wanted = false;
+        let job = self.take_job(&mut state, false)?;
+        Some((job, self.asks_for_thread(&mut state)))
+    }
+
+    fn take_job(&self, state: &mut State, is_urgent: bool) -> Option<Job> {
+        if state.ending > 0 || state.is_stopped {
+            return None;
         }
-        self.schedule_groups(state, schedule);
+        state.device = self.journal.pacer().device();
+        let classes = if is_urgent { &CLASSES[..1] } else { &CLASSES };
+        if let Some(group) = classes.iter().find_map(|class| self.take_group(state, *class)) {
+            return Some(group);
+        }
+        if state.may_sync() {
+            let partition = state.syncs.pop_front();
+            state.lone_syncs += 1;
+            return Some(state.start(JobKind::Sync, partition));
+        }
+        if is_urgent {
+            return None;
+        }
+        if state.may_sync_paced() {
+            let partition = state.paced_syncs.pop_front();
+            return Some(state.start(JobKind::PacedSync, partition));
+        }
+        let kind = self.due_write_back(state)?;
+        *(if kind == JobKind::Retirement { &mut state.is_retirement_due } else { &mut state.is_sweep_due }) =
+            false;
+        Some(state.start(kind, None))
+    }
+
+    /// Carries out a plan for the class, if one is due.
+    fn take_group(&self, state: &mut State, class: WriterClass) -> Option<Job> {
+        if !self.is_plan_due(state, class) {
+            return None;
+        }
+        let device = self.device(state, class);
+        let partitions = std::mem::take(&mut state.lines[class as usize]).partitions;
+        let waiting = partitions.iter().map(|partition| Waiting {
+            size_bytes: partition.unsynced_bytes(),
+            fits_journal: partition.flushing().tail_bytes().is_some(),
+            has_small_batches: partition.flushing().append_bytes() <= device.limits.entry_bytes,
+        });
+        let waiting: Vec<_> = waiting.collect();
+        let Plan { group, route, segments } = plan(&waiting, &device);
+        let mut members = Vec::with_capacity(group.len());
+        let (mut group, mut segments) = (group.into_iter().peekable(), segments.into_iter().peekable());
+        for (index, partition) in partitions.into_iter().enumerate() {
+            let size_bytes = waiting[index].size_bytes;
+            if group.next_if_eq(&index).is_some() {
+                members.push(partition);
+            } else if segments.next_if_eq(&index).is_none() {
+                let line = &mut state.lines[class as usize];
+                line.partitions.push(partition);
+                line.size_bytes += size_bytes;
+            } else if !partition.flushing().is_paced(size_bytes, &device.limits) {
+                state.syncs.push_back(partition);
+            } else if class == WriterClass::Light {
+                state.paced_syncs.insert(state.paced_syncs.partition_point(is_light), partition);
+            } else {
+                state.paced_syncs.push_back(partition);
+            }
+        }
+        (!members.is_empty()).then(|| state.start(JobKind::Group(class, route), members))
+    }
+
+    /// Ends a job after [`Job::sync`]. The caller then calls [`Committer::next`] or [`Committer::leave`].
+    ///
+    /// # Errors
+    /// A retirement or a sweep has had no room or no file descriptor, and the next tick tries again; or the directory is fenced now.
+    pub fn end(&self, mut job: Job) -> io::Result<()> {
+        let (result, running) = (job.tell(), (job.kind, job.size_bytes));
+        self.lock().ending += 1;
+        drop(job);
+        let mut state = self.lock();
+        state.ending -= 1;
+        let at = state.running.iter().position(|it| *it == running).expect("it is a job of this committer");
+        state.running.swap_remove(at);
+        if running.0 == JobKind::Retirement {
+            (state.is_stuck, state.full_ticks) = (result.is_err() || self.journal.fenced().is_some(), 0);
+        }
+        result
+    }
+
+    /// For a thread that has ended a job and takes no other one.
+    #[must_use = "true asks for another thread"]
+    pub fn leave(&self) -> bool {
+        self.asks_for_thread(&mut self.lock())
     }
 
     /// To be called every few seconds. A buffer is written when its partition has been idle from one tick to the next.
-    pub fn tick(&self, schedule: &mut dyn FnMut(Work)) {
-        if self.journal.is_in_use() {
-            self.is_sweep_due.store(true, Ordering::SeqCst);
-            schedule(Work::WriteBack);
-        }
+    #[must_use = "true asks for a thread"]
+    pub fn tick(&self) -> bool {
+        let is_in_use = self.journal.is_in_use();
         let mut state = self.lock();
-        state.shares.decay();
+        state.is_sweep_due |= is_in_use;
+        state.is_retirement_due |= self.journal.wants_retiring() && state.is_stuck;
+        self.journal.pacer().shares().decay();
         state.full_ticks =
             if self.journal.is_full(WriterClass::Heavy) { state.full_ticks.saturating_add(1) } else { 0 };
-        self.schedule_groups(state, schedule);
+        self.asks_for_thread(&mut state)
     }
 
-    /// Has the next write-back retire the journal's file, so that its entries do not get old.
+    /// Has the journal's file retired by the next tick, so that its entries do not get old.
     pub fn expire_entries(&self) {
-        self.is_retirement_due.store(self.journal.is_in_use(), Ordering::SeqCst);
+        let is_in_use = self.journal.is_in_use();
+        self.lock().is_retirement_due |= is_in_use;
     }
 
-    /// Writes idle buffers and retires a file of the journal, as far as that is due; blocks. True if a file was retired.
-    ///
-    /// # Errors
-    /// There was no room or no file descriptor, and the next tick tries again; or the directory is fenced now.
-    pub fn write_back(&self, schedule: &mut dyn FnMut(Work)) -> io::Result<bool> {
-        let is_online = self.journal.fenced().is_none();
-        let retires = is_online
-            && (self.is_retirement_due.swap(false, Ordering::SeqCst) || self.journal.wants_retiring());
-        let retired = if retires { self.journal.retire() } else { Ok(()) };
-        let mut state = self.lock();
-        (state.is_stuck, state.full_ticks) = (retired.is_err() || !is_online, 0);
-        self.schedule_groups(state, schedule);
-        let sweeps = is_online && self.is_sweep_due.swap(false, Ordering::SeqCst);
-        let sweep = || self.journal.write_idle_buffers().and_then(|()| self.journal.write_back_current());
-        retired.and(if sweeps { sweep() } else { Ok(()) }).map(|()| retires)
-    }
-
-    /// Lets go of the partitions that wait, and queues no more.
+    /// Lets go of the partitions that wait, and begins no more jobs.
     pub fn stop(&self) {
         let mut state = self.lock();
         state.is_stopped = true;
-        state.queue.clear();
+        let State { lines, syncs, paced_syncs, .. } = &mut *state;
+        let planned = syncs.drain(..).chain(paced_syncs.drain(..));
+        let waiting: Vec<_> =
+            std::mem::take(lines).into_iter().flat_map(|line| line.partitions).chain(planned).collect();
+        drop(state);
+        waiting.iter().for_each(|partition| partition.flushing().leave_queue());
     }
 }

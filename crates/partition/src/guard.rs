@@ -226,7 +226,9 @@ impl SyncRequest<'_> {
     ) {
         let Some(unsynced) = unsynced.filter(|unsynced| *unsynced > 0) else { return };
         core.unsynced.begin_waiting(now_ms);
-        self.flushing.note_append(&mut core.unsynced, core.slot.log().and_then(|log| log.tail_bytes()));
+        let tail_bytes = core.slot.log().and_then(|log| log.tail_bytes());
+        let is_catching_up = core.replica.following().is_some() && !core.replica.has_all_committed();
+        self.flushing.note_append(&mut core.unsynced, tail_bytes, is_catching_up);
         let durable = core.replica.needs_disk();
         let is_much = core.unsynced.is_much();
         let is_crowded = core.slot.log().is_some_and(|log| log.is_crowded());

@@ -17,7 +17,7 @@ pub mod copied;
 pub mod damage;
 pub mod error;
 mod fetched;
-pub mod flush;
+mod flush;
 pub mod follow;
 mod follower_reads;
 mod guard;

@@ -30,15 +30,17 @@ pub trait SyncObserver {
 /// Deals with disks that are slow or hang.
 pub trait DiskObserver {
     /// A flush of the partition begins. It waits for the partition's lock first, and so for a write that hangs.
-    /// A flush ends before it waits for the pacer, and begins again afterwards.
-    fn flush_begins(&self, _key: &PartitionKey) {}
+    /// A flush ends before it waits for the pacer, and begins again afterwards. Returns the flush's id, since a partition may have several.
+    fn flush_begins(&self, _key: &PartitionKey) -> u64 {
+        0
+    }
     /// The flush is about to sync this many bytes.
-    fn sync_begins(&self, _key: &PartitionKey, _size_bytes: u64) {}
+    fn sync_begins(&self, _flush: u64, _size_bytes: u64) {}
     /// A sync was done. If its time shows what syncs cost, it comes with its journal and its bytes.
     /// The time does not include waiting for the pacer.
     fn synced(&self, _took: Duration, _sample: Option<(&Journal, u64)>) {}
     /// The flush has ended, successfully or not.
-    fn flush_ends(&self, _key: &PartitionKey) {}
+    fn flush_ends(&self, _flush: u64) {}
     /// A write to the log begins. Check [`Partition::write_under_way`] regularly until [`Partition::forget_writes`] returns true. Not
     /// called again before that.
     fn watch_writes(&self, _partition: &Arc<Partition>) {}

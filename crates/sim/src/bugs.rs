@@ -43,6 +43,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Storage(storage::Bug::JournalRecycledEarly), 0),
             (Storage(storage::Bug::StaleFrameReplayed), 0),
             (Storage(storage::Bug::AckBeforeJournalSync), 0),
+            (Storage(storage::Bug::AckBeforeEarlierFrames), 0),
             (Cluster(cluster::Bug::TruncateToHighWatermark), 3),
             (Cluster(cluster::Bug::WakeUpLost), 0),
             (Cluster(cluster::Bug::WatermarkOnLeaderChange), 1),

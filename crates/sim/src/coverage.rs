@@ -50,6 +50,7 @@ const NEEDED: &[&str] = &[
     "leaders replaced in a stall",
     "live snapshots restored",
     "logs moved",
+    "overlapping frames",
     "new owners",
     "old copies restored",
     "power losses",

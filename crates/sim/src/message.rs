@@ -282,10 +282,10 @@ pub(crate) enum Timer {
     Connect(Address),
     /// Probe the other brokers.
     Probe,
-    /// Begin work of a group commit.
+    /// Begin a job of the committer.
     Flush(SyncJob),
     /// Its sync completes.
-    Flushed(SyncJob),
+    Flushed(u64),
     /// Copy the next part of the log that moves to another directory.
     Move,
     /// Continue with that copy.
@@ -320,13 +320,11 @@ pub(crate) enum Timer {
     Client(u64),
 }
 
-/// Work of a group commit; see [`ottla_partition::commit::Work`]. Log directories go by their index.
+/// What a broker is about to do for its syncs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum SyncJob {
     /// Ask for a sync that was not urgent.
     Request(Tp),
-    Alone(Tp),
-    /// With its directory and its lane.
-    Group(usize, usize),
-    WriteBack(usize),
+    /// Ask the committer of the log directory with this index for a job.
+    Next(usize),
 }

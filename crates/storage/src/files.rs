@@ -87,6 +87,10 @@ pub trait File: Send + Sync + Debug {
     fn pacer(&self) -> Option<Arc<Pacer>> {
         None
     }
+    /// Whether writes bypass the page cache. Then each of them reports its own errors, instead of leaving them to a sync.
+    fn is_direct(&self) -> bool {
+        false
+    }
     /// fdatasync: returns when the contents and the length are on disk.
     fn sync_data(&self) -> io::Result<()>;
     /// Cuts or extends (with zeros) to `size_bytes`.

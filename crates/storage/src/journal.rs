@@ -5,7 +5,7 @@
 //! * Before a segment with entries is cut, replaced or removed, a *void* entry cancels them.
 //! * Entries are dropped or cancelled only after their segments were written and synced, and never once any sync has failed: the next
 //!   one may report success without having written anything.
-//! * A frame is written only when all before it are on disk, and shares no block with them.
+//! * A frame counts as durable only when all before it are on disk, and shares no block with them. Only the current file has frames in flight.
 //! * Only an active segment has a buffer, and only with batches that are not acknowledged before a sync.
 //!
 //! There are at most two files: the current one, and one that is being retired or waits for its next use. No threads, no clock.
@@ -15,11 +15,8 @@
 //!
 //! # What goes through the journal
 //!
-//! Each byte in the journal is written twice, so the group commit (`ottla_partition::commit`) measures what a
-//! sync costs. Partitions that wait together share a sync if they have at most 64 KiB each on average, or up
-//! to 1 MiB on a disk whose syncs are slow. Otherwise each segment is synced by itself, and so is a batch
-//! above 256 KiB. Without room for the journal, each log is synced by itself. A deep backlog on a disk that
-//! lacks bandwidth bypasses the journal, too. `routing` has these rules.
+//! Each byte in the journal is written twice, so it pays only for short tails. The committer's plan (`ottla_partition::commit`) decides
+//! that from the measured cost of a sync. A batch above 256 KiB is always synced in its segment.
 //!
 //! # Files
 //!
@@ -28,9 +25,8 @@
 //! the next file fills. While both files are full, heavy writers wait for up to four seconds; light writers
 //! may extend the current file by half.
 //!
-//! The files are reused, and written with `O_DIRECT` where the file system allows it;
-//! a partition that waits alone then uses them too, for up to 8 KiB, or 64 KiB on a saturated disk. They are
-//! removed after a minute or two without writes, and by a clean stop.
+//! The files are reused, and written with `O_DIRECT` where the file system allows it. They are removed by a clean stop, and when they
+//! are empty and the disk is nearly full.
 //!
 //! # Write buffers
 //!
@@ -58,48 +54,51 @@ mod buffers;
 mod contents;
 mod file;
 mod format;
+mod frames;
 mod limits;
 mod marker;
+mod memory;
 mod moved;
 mod replay;
 mod resume;
 mod retirement;
-mod routing;
+mod room;
 mod running;
 mod segments;
 #[cfg(test)]
 mod tests;
 mod write_back;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use ottla_protocol::ids::{Offset, Uuid};
 
-use crate::files::{File, Files, Open, is_out_of_files, is_passing};
+use crate::files::{File, Files, Open, is_out_of_files};
 use crate::pacing::Pacer;
-use crate::planted::{Bug, planted};
 use crate::segment::SegmentFile;
 
 use buffers::WriteBuffers;
 use file::JournalFile;
-use format::{Frame, FramePosition, JournalFormat};
+use format::{FramePosition, JournalFormat};
+use frames::FrameInFlight;
 use marker::{Marker, SyncedFrames};
+use memory::FrameMemory;
 use running::RunningSyncs;
 use segments::Segments;
 
 pub(crate) use buffers::SPARED_BYTES;
 pub use contents::JournalContents;
+pub(crate) use frames::{Offer, PlacedFrame};
 pub use limits::JournalLimits;
 pub use moved::MovedPartitions;
 pub(crate) use replay::replay_at_start;
 pub use replay::{DROPPED_RECORDS_PHRASE, exists, replay};
 pub(crate) use resume::BufferedSegment;
-pub use routing::WriterClass;
 pub use write_back::{DiskWatch, WrittenBack};
 
 /// The unsynced end of a log's active segment, which a ticket offers to the journal.
@@ -113,10 +112,9 @@ pub(crate) struct Tail {
     /// The log's directory is new: it may not be on disk, nor anything in it.
     pub is_new: bool,
     pub file: Arc<SegmentFile>,
-    /// The log withdraws the offer by dropping this.
-    pub offer: Weak<()>,
-    /// The result, once the journal has taken it.
-    pub outcome: Option<Result<(), String>>,
+    pub offer: Arc<Offer>,
+    /// Whether it is in a frame.
+    pub is_taken: bool,
 }
 
 /// The journal of one log directory.
@@ -128,23 +126,23 @@ pub struct Journal {
     salt: [u8; 8],
     limits: OnceLock<JournalLimits>,
     is_suspended: AtomicBool,
+    /// See [`Journal::allow_overlapping_frames`].
+    may_overlap: AtomicBool,
     /// Why nothing may be written in the log directory any more.
     fenced: OnceLock<String>,
     /// Held while buffers are written, and while a retired file is recycled or removed.
     retiring: Mutex<()>,
-    /// Held while a group waits for `writer`, so that a group with many frames cannot overtake it.
+    /// Held while a frame waits for its turn, so that a later frame cannot overtake it.
     next_writer: Mutex<()>,
-    /// Held while a frame is written and synced.
+    /// Held while a frame gets its position, and while all frames in flight are awaited.
     writer: Mutex<Writer>,
     live: Mutex<Live>,
     buffers: WriteBuffers,
     /// The logs, with their topics, whose buffers a replay has left, and which were not opened since.
     unopened: Mutex<BTreeMap<Arc<str>, Uuid>>,
-    /// The memory of earlier frames, which has its pages already.
-    frame_memory: Mutex<Vec<Vec<u8>>>,
+    frame_memory: FrameMemory,
     /// Syncs of segments, until their failure is recorded. Only one of two syncs may be told of a write error.
     syncing: RunningSyncs,
-    lone_syncs: AtomicU64,
     published: Published,
     syncs: AtomicU64,
 }
@@ -152,6 +150,8 @@ pub struct Journal {
 #[derive(Debug, Default)]
 struct Writer {
     current: Option<JournalFile>,
+    /// The last frames of the current file, in their order.
+    in_flight: VecDeque<Arc<FrameInFlight>>,
     /// The file before the current one, until it is retired.
     older: Option<JournalFile>,
     /// A retired file, which has the name of the next one.
@@ -165,17 +165,18 @@ struct Writer {
 }
 
 impl Writer {
-    /// Tells the marker that all frames are on disk, of which `frame` is the last.
-    fn record_synced(&mut self, frame: &Frame) {
+    /// Tells the marker that all frames before those in flight are on disk. `has_records` is about those that are new to it.
+    fn record_synced(&mut self, has_records: bool) {
         let (Some(marker), Some(current)) = (&mut self.marker, &self.current) else { return };
         // Opening a directory may write void entries before the broker has joined its cluster. That must not change the format of a
         // directory whose marker is empty, since the release that wrote it may have to continue with it.
-        if !frame.has_records() && !marker.has_claimed() {
+        if !has_records && !marker.has_claimed() {
             return;
         }
         let oldest = self.older.as_ref().filter(|older| older.next.position > 0).unwrap_or(current);
         let oldest = oldest.next.generation.max(self.released_below);
-        let FramePosition { generation: newest, position: end, .. } = current.next;
+        let FramePosition { generation: newest, position: end, .. } =
+            self.in_flight.front().map_or(current.next, |first| first.at);
         // The frames are durable in any case. A marker that cannot be written only claims less.
         drop(marker.record(SyncedFrames { oldest, newest, end }));
     }
@@ -194,6 +195,9 @@ struct Published {
     current_bytes: AtomicU64,
     older_bytes: AtomicU64,
     has_files: AtomicBool,
+    has_older: AtomicBool,
+    /// The current file is written past the page cache, so that each write reports its own errors.
+    is_direct: AtomicBool,
     /// The current file has taken the last frame.
     is_ready: AtomicBool,
 }
@@ -222,15 +226,15 @@ impl Journal {
             salt: format::salt(directory_id),
             limits: OnceLock::new(),
             is_suspended: AtomicBool::new(false),
+            may_overlap: AtomicBool::new(false),
             fenced: OnceLock::new(),
             retiring: Mutex::default(),
             next_writer: Mutex::default(),
             writer: Mutex::default(),
             live: Mutex::default(),
             unopened: Mutex::default(),
-            frame_memory: Mutex::default(),
+            frame_memory: FrameMemory::default(),
             syncing: RunningSyncs::default(),
-            lone_syncs: AtomicU64::new(0),
             published: Published::default(),
             syncs: AtomicU64::new(0),
         }
@@ -239,6 +243,26 @@ impl Journal {
     /// Replaces the default limits. Later calls have no effect.
     pub fn set_limits(&self, limits: JournalLimits) {
         self.limits.get_or_init(|| limits);
+    }
+
+    /// From now on, writes frames in the format that allows several in flight. Programs below feature level 14 cannot read it.
+    pub fn allow_overlapping_frames(&self) {
+        self.may_overlap.store(true, Ordering::SeqCst);
+    }
+
+    fn format(&self) -> JournalFormat {
+        if self.may_overlap.load(Ordering::SeqCst) {
+            JournalFormat::Overlapping
+        } else {
+            JournalFormat::Recycled
+        }
+    }
+
+    /// Whether a frame can be written while others are in flight. Through the page cache it cannot, since the sync of one frame might
+    /// be told of another's write error.
+    #[must_use]
+    pub fn overlaps_frames(&self) -> bool {
+        self.may_overlap.load(Ordering::SeqCst) && self.published.is_direct.load(Ordering::Relaxed)
     }
 
     /// Takes no more entries in this process.
@@ -289,10 +313,14 @@ impl Journal {
     /// Whether [`Journal::write_idle_buffers`] or [`Journal::retire`] may have something to do.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
-        self.has_files() || !self.buffers.is_empty()
+        self.size_bytes() > 0
+            || !self.buffers.is_empty()
+            || self.has_files() && self.buffers.is_disk_low_now()
     }
 
-    fn has_files(&self) -> bool {
+    /// Whether a frame can be written without creating a file first.
+    #[must_use]
+    pub fn has_files(&self) -> bool {
         self.published.has_files.load(Ordering::Relaxed)
     }
 
@@ -312,7 +340,7 @@ impl Journal {
     /// Whether a file waits for [`Journal::retire`].
     #[must_use]
     pub fn wants_retiring(&self) -> bool {
-        lock(&self.live).older.is_some()
+        self.published.has_older.load(Ordering::Relaxed)
     }
 
     pub(crate) fn fence(&self, why: &str) -> bool {
@@ -349,79 +377,12 @@ impl Journal {
         )
     }
 
-    /// Makes tails durable, by one write and one sync, and sets their outcomes; blocks. Those that get none are left to a direct sync.
-    /// The frame is built before the wait for that of another thread.
-    pub(crate) fn write(&self, mut tails: Vec<&mut Tail>) {
-        let mut memory = lock(&self.frame_memory).pop().unwrap_or_default();
-        // It is repeated only with fewer tails.
-        while !tails.is_empty() {
-            tails.retain(|tail| tail.offer.strong_count() > 0);
-            let mut frame = Frame::of_tails(memory, &mut tails);
-            let next_writer = lock(&self.next_writer);
-            let mut writer = lock(&self.writer);
-            drop(next_writer);
-            self.turn_if_due(&mut writer);
-            if !tails.is_empty() && self.accept(&tails) {
-                let outcome = match self.append(&mut writer, &mut frame) {
-                    Err(error) if is_passing(&error) => None,
-                    outcome => Some(outcome.map_err(|error| error.to_string())),
-                };
-                self.turn_if_due(&mut writer);
-                tails.drain(..).for_each(|tail| tail.outcome.clone_from(&outcome));
-            }
-            memory = frame.into_memory();
-        }
-        lock(&self.frame_memory).push(memory);
-        if self.wants_retiring() {
-            self.pacer.set_write_back_pressure(self.current_fill());
-        }
-    }
-
-    /// Counts the tails' segments as such with entries, unless an offer is withdrawn. A log withdraws before it calls
-    /// [`Journal::void`], so that either no entry is written, or the void entry follows it.
-    fn accept(&self, tails: &[&mut Tail]) -> bool {
-        let mut live = lock(&self.live);
-        if tails.iter().any(|tail| tail.offer.strong_count() == 0) {
-            return false;
-        }
-        for tail in tails {
-            assert!(!tail.bytes.is_empty(), "an entry has bytes");
-            let is_first = tail.base_offset == Offset(0) && tail.bytes.start == 0;
-            assert!(is_first || !tail.is_new, "replay makes a new log from its first byte on");
-            live.current.add_tail(tail);
-        }
-        true
-    }
-
-    /// Writes a frame and syncs it. Unless the error is a passing one, the directory is fenced.
-    fn append(&self, writer: &mut Writer, frame: &mut Frame) -> io::Result<()> {
-        self.check_usable()?;
-        let current = match &mut writer.current {
-            Some(current) => current,
-            none => none.insert(self.make_file(writer.next_generation)?),
-        };
-        let marked = if writer.marker.is_none() {
-            Marker::open(&*self.files, &self.dir, Open::Create).map(|marker| writer.marker = Some(marker))
-        } else {
-            Ok(())
-        };
-        let written = marked.and_then(|()| current.write(frame, self.salt, &self.limits()));
-        if written.is_ok() && !planted(Bug::AckBeforeJournalSync) {
-            current.file.sync_data().map_err(|error| self.fail("cannot sync the journal", &error))?;
-            self.syncs.fetch_add(1, Ordering::Relaxed);
-            writer.record_synced(frame);
-        }
-        self.publish(writer);
-        self.published.is_ready.fetch_and(written.is_ok(), Ordering::Relaxed);
-        written.map_err(|error| self.fail_unless_passing("cannot write the journal", error))
-    }
-
     /// Makes a file whose name is on disk. Unless the error is a passing one, the directory is fenced.
     fn make_file(&self, generation: u64) -> io::Result<JournalFile> {
         self.check_usable()?;
-        let next = FramePosition { generation, position: 0, previous_end: 0 };
+        let next = FramePosition { generation, ..FramePosition::default() };
         let made = self.files.open(&format::path(&self.dir, generation), Open::Direct).and_then(|file| {
-            let mut made = JournalFile { file, format: JournalFormat::Recycled, next, size_bytes: 0 };
+            let mut made = JournalFile::new(file, JournalFormat::Recycled, next, 0);
             made.keep_room(0, &self.limits())?;
             self.sync_dir().map(|()| made)
         });
@@ -443,7 +404,12 @@ impl Journal {
 
     /// Makes the current file the older one, unless there is one, or the next file cannot be made.
     fn turn(&self, writer: &mut Writer) {
-        let (Some(JournalFile { next: end, .. }), None) = (&writer.current, &writer.older) else { return };
+        if writer.older.is_some() {
+            return;
+        }
+        // The frames of the next file state that this one is on disk.
+        self.await_all(writer);
+        let Some(JournalFile { next: end, .. }) = &writer.current else { return };
         let Ok(mut file) = writer.spare.take().map_or_else(|| self.make_file(end.generation + 1), Ok) else {
             return;
         };
@@ -465,7 +431,10 @@ impl Journal {
             spare.is_none() || older.is_none() && current.is_some_and(|current| follows(spare, current)),
             "a spare file is the only one beside the current one, and follows it"
         );
-        let Published { current_bytes, older_bytes, has_files, is_ready } = &self.published;
+        let Published { current_bytes, older_bytes, has_files, has_older, is_direct, is_ready } =
+            &self.published;
+        has_older.store(older.is_some(), Ordering::Relaxed);
+        is_direct.store(writer.current.as_ref().is_some_and(|file| file.is_direct), Ordering::Relaxed);
         current_bytes.store(current.map_or(0, |end| end.position), Ordering::Relaxed);
         older_bytes.store(older.map_or(0, |end| end.position), Ordering::Relaxed);
         has_files.store(current.is_some(), Ordering::Relaxed);

@@ -9,7 +9,6 @@ pub mod descriptors;
 pub mod directory;
 pub mod epochs;
 pub mod files;
-pub mod flusher;
 mod index;
 pub mod journal;
 pub mod log;

@@ -3,7 +3,8 @@
 //! A network volume serves requests roughly in order, so an acknowledgement waits for everything in flight.
 //! *Urgent* writes, those of light writers and of the metadata log, go to the device at once. All other I/O is
 //! cut into pieces, each of which needs a [`Permit`]. `bound` decides how much may be in flight, and `policy`
-//! whose turn it is; neither has I/O or a clock. This module adds the clock and the waiting.
+//! whose turn it is; `shares` decides which writers are light. None of them has I/O or a clock. This module adds the clock and the
+//! waiting. Fairness between the users of a device is decided only here.
 //!
 //! Nobody may wait for a permit under a partition's lock. The pacer's own locks are leaves.
 
@@ -14,6 +15,7 @@ mod file;
 mod kernel_read_ahead;
 mod policy;
 mod read_ahead;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -29,9 +31,11 @@ use cost::SyncCost;
 use kernel_read_ahead::KernelReadAhead;
 use policy::{Policy, Ticket};
 
+pub use bound::FRAMES_MAX;
 pub use device::DeviceState;
 pub(crate) use file::{PacedFile, is_cached};
 pub(crate) use read_ahead::ReadAhead;
+pub use shares::{Shares, Writer, WriterClass};
 pub use usage::{ClassUsage, IoClass, Usage};
 pub(crate) use write_back::take_piece;
 pub use write_back::{WriteBack, WriteBackTarget};
@@ -44,6 +48,7 @@ const RECHECK: Duration = Duration::from_millis(250);
 pub struct Pacer {
     mode: Mode,
     state: Mutex<State>,
+    shares: Mutex<Shares>,
     /// The last result of [`SyncCost::bytes`].
     sync_cost_bytes: AtomicU64,
 }
@@ -101,7 +106,7 @@ impl Pacer {
         let policy =
             if matches!(mode, Mode::Measured { .. }) { Policy::default() } else { Policy::unbounded() };
         let state = Mutex::new(State { policy, ..State::default() });
-        Arc::new(Self { mode, state, sync_cost_bytes: AtomicU64::new(0) })
+        Arc::new(Self { mode, state, shares: Mutex::default(), sync_cost_bytes: AtomicU64::new(0) })
     }
 
     /// Gets in line for a piece of I/O.
@@ -125,13 +130,28 @@ impl Pacer {
     #[must_use]
     pub fn device(&self) -> DeviceState {
         self.update(|State { policy, cost, .. }| {
-            let (piece_bytes, is_contended, is_saturated) = match self.mode {
-                Mode::Measured { .. } => (policy.piece_bytes(), policy.is_contended(), policy.is_saturated()),
-                Mode::Unpaced => (bound::PIECE_BYTES_MAX, false, false),
-                Mode::Fixed { piece_bytes } => (piece_bytes, true, true),
+            let has_slow_syncs = cost.is_slow();
+            let (piece_bytes, is_contended, is_saturated, frames_max) = match self.mode {
+                Mode::Measured { .. } => {
+                    (policy.piece_bytes(), policy.is_contended(), policy.is_saturated(), policy.frames_max())
+                }
+                Mode::Unpaced => (bound::PIECE_BYTES_MAX, false, false, FRAMES_MAX),
+                Mode::Fixed { piece_bytes } => (piece_bytes, true, true, 1),
             };
-            DeviceState { piece_bytes, is_contended, is_saturated, has_slow_syncs: cost.is_slow() }
+            DeviceState {
+                piece_bytes,
+                window_bytes: policy.flush_window_bytes(),
+                frames_max: if has_slow_syncs { 1 } else { frames_max },
+                is_contended,
+                is_saturated,
+                has_slow_syncs,
+            }
         })
+    }
+
+    /// The shares of the device's writers.
+    pub fn shares(&self) -> MutexGuard<'_, Shares> {
+        self.shares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the device has been the limit for most of the last second.
@@ -140,15 +160,14 @@ impl Pacer {
         self.device().is_saturated
     }
 
-    /// How many bytes the running flushes need together to keep the device busy.
-    #[must_use]
-    pub fn flush_window_bytes(&self) -> u64 {
-        self.update(|state| state.policy.flush_window_bytes())
-    }
-
     /// Notes an urgent write, which has needed no permit.
     pub fn note_urgent(&self, size_bytes: u64, took: Duration) {
-        self.update(|state| state.policy.note_urgent(size_bytes, took));
+        self.note_frame(size_bytes, took, false);
+    }
+
+    /// Notes an urgent frame of a journal, and whether it began while others were in flight.
+    pub fn note_frame(&self, size_bytes: u64, took: Duration, overlapped: bool) {
+        self.update(|state| state.policy.note_urgent(size_bytes, took, overlapped));
     }
 
     /// Runs the sync that follows a paced write-back, and counts its time and the `size_bytes` that have become
@@ -248,13 +267,8 @@ impl Reservation {
 }
 
 impl Permit {
-    /// Returns a permit that has not used the device.
-    pub fn cancel(self) {
-        self.end_with(0);
-    }
-
-    /// Returns a permit of which only `used_bytes` have needed the device.
-    fn end_with(mut self, used_bytes: u64) {
+    /// Returns a permit whose piece has needed the device for `used_bytes`, which may be 0.
+    pub fn end_with(mut self, used_bytes: u64) {
         self.used_bytes = (used_bytes > 0).then_some(used_bytes);
     }
 }

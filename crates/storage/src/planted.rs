@@ -45,6 +45,8 @@ pub enum Bug {
     CopiedProducersKept,
     /// Segments leave a full disk without a snapshot of their producers.
     RemovedWithoutSnapshot,
+    /// A frame of the journal counts as durable while an earlier one is still in flight.
+    AckBeforeEarlierFrames,
 }
 
 #[cfg(feature = "planted-bugs")]

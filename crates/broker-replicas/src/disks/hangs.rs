@@ -11,7 +11,7 @@ use crate::limits::DISK_BYTES_PER_SECOND_MIN;
 
 #[derive(Default)]
 pub(super) struct HangWatch {
-    /// Running flushes, at most one per flusher thread. Guards nothing else.
+    /// Running flushes, at most one per thread. Guards nothing else.
     pub flushes: Mutex<Vec<RunningFlush>>,
     /// Partitions that are written to. Taken while a partition's lock is held, so no partition's lock may be taken under it.
     written: Mutex<Vec<WriteWatch>>,
@@ -33,6 +33,7 @@ pub(crate) struct DiskStall {
 }
 
 pub(super) struct RunningFlush {
+    pub id: u64,
     pub key: PartitionKey,
     pub since: Instant,
     /// Bytes that it syncs, once that is known.

@@ -5,6 +5,7 @@ pub(crate) mod hangs;
 pub mod logs;
 pub mod observer;
 pub mod outbox;
+mod pool;
 pub mod slow;
 pub mod syncs;
 

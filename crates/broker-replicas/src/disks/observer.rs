@@ -39,7 +39,7 @@ pub struct LogObserver {
 }
 
 impl LogObserver {
-    /// Fails when the flusher's threads cannot be started.
+    /// Fails when the committers' threads cannot be started.
     pub fn start(logs: Arc<Logs>, metrics: Arc<Metrics>) -> std::io::Result<Arc<Self>> {
         let (syncs, outbox, hangs) = (Syncs::start(&logs)?, Arc::default(), HangWatch::default());
         let backlogs = logs.opened_directories().map(|it| (it.pacer().clone(), Arc::default())).collect();
@@ -127,26 +127,21 @@ impl DiskObserver for LogObserver {
         found.map(|(_, backlog)| backlog)
     }
 
-    fn flush_begins(&self, key: &PartitionKey) {
-        lock(&self.hangs.flushes).push(RunningFlush {
-            key: key.clone(),
-            since: Instant::now(),
-            size_bytes: 0,
-        });
+    fn flush_begins(&self, key: &PartitionKey) -> u64 {
+        let mut flushes = lock(&self.hangs.flushes);
+        let id = flushes.last().map_or(0, |last| last.id + 1);
+        flushes.push(RunningFlush { id, key: key.clone(), since: Instant::now(), size_bytes: 0 });
+        id
     }
 
-    fn sync_begins(&self, key: &PartitionKey, size_bytes: u64) {
-        if let Some(flush) = lock(&self.hangs.flushes).iter_mut().find(|flush| flush.key == *key) {
+    fn sync_begins(&self, id: u64, size_bytes: u64) {
+        if let Some(flush) = lock(&self.hangs.flushes).iter_mut().find(|flush| flush.id == id) {
             flush.size_bytes = size_bytes;
         }
     }
 
-    fn flush_ends(&self, key: &PartitionKey) {
-        // A flush of many partitions goes by the name of its first, which may have one of its own, too.
-        let mut flushes = lock(&self.hangs.flushes);
-        if let Some(at) = flushes.iter().position(|flush| flush.key == *key) {
-            flushes.remove(at);
-        }
+    fn flush_ends(&self, id: u64) {
+        lock(&self.hangs.flushes).retain(|flush| flush.id != id);
     }
 
     fn watch_writes(&self, partition: &Arc<Partition>) {

@@ -1,35 +1,31 @@
-//! Runs the group commit of each log directory on threads of its own, so that a slow disk holds up no other.
+//! Runs the committer of each log directory on threads of its own, so that a slow disk holds up no other.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use ottla_partition::Partition;
-use ottla_partition::commit::{GROUP_PARTITIONS_MAX, GroupCommit, LANES, LIGHT_LANE, Work};
+use ottla_partition::commit::{Committer, GROUP_PARTITIONS_MAX, Job};
 use ottla_partition::observers::SyncObserver;
 use ottla_partition::partition::SyncUrgency;
 use ottla_partition::wait::FollowerWakeUps;
 use ottla_storage::directory::SLOW_WRITE;
-use ottla_storage::flusher::{FlushState, Flushable, Flusher, FlusherConfig, Urgency};
-use ottla_storage::journal::{Journal, JournalLimits};
+use ottla_storage::journal::JournalLimits;
 use tokio::sync::Notify;
 
 use crate::disks::lock;
 use crate::disks::logs::Logs;
+use crate::disks::pool::Pool;
 use crate::disks::slow::blocking;
 
-/// Files of one owner that are synced simultaneously in one directory. Paced syncs exceed this if the device needs more to stay busy.
-const SYNCS_OF_ONE_MAX: usize = 2;
-/// How long syncs are gathered that a limit such as `flush.messages` asks for. No client waits for them.
-const FLUSH_GATHER: Duration = Duration::from_millis(10);
-/// How many group commits in a row must have been quick before a request may run one on its own thread.
-const QUICK_GROUPS_MIN: u32 = 32;
+/// How many urgent jobs in a row must have been quick before a request may run one on its own thread.
+const QUICK_JOBS_MIN: u32 = 32;
 
 pub struct Syncs {
     logs: Arc<Logs>,
     /// In the order of the directories.
-    directories: Vec<Arc<DirectorySyncs>>,
+    directories: Vec<(Arc<DirectorySyncs>, Arc<Pool>)>,
     /// Partitions with unsynced bytes for which nobody waits, each once.
     later: Mutex<Vec<Arc<Partition>>>,
     /// Notified when the first partition is added to `later`.
@@ -44,56 +40,32 @@ pub struct SyncBatch<'a> {
     followers: RefCell<FollowerWakeUps>,
 }
 
-/// The threads of one log directory.
+/// What the threads of one log directory share.
 struct DirectorySyncs {
     place: usize,
     logs: Arc<Logs>,
-    commit: GroupCommit,
-    /// Syncs partitions one by one, whose owners take turns.
-    direct: Flusher,
-    /// Has a thread for each of the journal's jobs, which serve all owners.
-    shared: Flusher,
-    lanes: [Arc<JournalJob>; LANES],
-    write_back: Arc<JournalJob>,
-    /// How many light groups in a row have taken less than [`SLOW_WRITE`].
-    quick_groups: AtomicU32,
-}
-
-/// The groups of a lane, or without a lane the write-back.
-struct JournalJob {
-    state: FlushState,
-    directory: Weak<DirectorySyncs>,
-    lane: Option<usize>,
+    committer: Committer,
+    /// How many urgent jobs in a row have taken less than [`SLOW_WRITE`].
+    quick_jobs: AtomicU32,
 }
 
 impl Syncs {
     pub(super) fn start(logs: &Arc<Logs>) -> std::io::Result<Self> {
-        let start = |(place, journal): (usize, &Arc<Journal>)| {
-            let config = |each_max| FlusherConfig { each_max, gather: FLUSH_GATHER };
-            let pacer = journal.pacer().clone();
-            let direct =
-                Flusher::start("flush", config(SYNCS_OF_ONE_MAX), move || pacer.flush_window_bytes())?;
-            let shared = Flusher::start("journal", config(LANES), || 0)?;
-            Ok(Arc::new_cyclic(|directory| {
-                let job = |lane| {
-                    Arc::new(JournalJob { state: FlushState::default(), directory: directory.clone(), lane })
-                };
-                let (lanes, write_back) = (std::array::from_fn(|lane| job(Some(lane))), job(None));
-                let (logs, commit) = (logs.clone(), GroupCommit::new(journal.clone()));
-                DirectorySyncs {
-                    place,
-                    logs,
-                    commit,
-                    direct,
-                    shared,
-                    lanes,
-                    write_back,
-                    quick_groups: AtomicU32::new(0),
-                }
-            }))
+        let mut syncs = Self {
+            logs: logs.clone(),
+            directories: Vec::new(),
+            later: Mutex::default(),
+            noted: Notify::new(),
         };
-        let directories = logs.journals().enumerate().map(start).collect::<std::io::Result<_>>()?;
-        Ok(Self { logs: logs.clone(), directories, later: Mutex::default(), noted: Notify::new() })
+        for (place, journal) in logs.journals().enumerate() {
+            let (logs, committer) = (logs.clone(), Committer::new(journal.clone()));
+            let directory =
+                Arc::new(DirectorySyncs { place, logs, committer, quick_jobs: AtomicU32::new(0) });
+            let weak = Arc::downgrade(&directory);
+            let pool = Pool::start("flush", move |pool| weak.upgrade().iter().for_each(|it| it.work(pool)))?;
+            syncs.directories.push((directory, pool));
+        }
+        Ok(syncs)
     }
 
     /// Divides the memory for write buffers among the directories.
@@ -108,10 +80,8 @@ impl Syncs {
     }
 
     pub fn request(&self, partition: &Arc<Partition>, urgency: SyncUrgency) {
-        let flush = |urgency| self.request_all(std::slice::from_ref(partition), urgency);
         match urgency {
-            SyncUrgency::Now => flush(Urgency::Now),
-            SyncUrgency::Soon => flush(Urgency::Soon),
+            SyncUrgency::Now | SyncUrgency::Soon => self.request_all(std::slice::from_ref(partition)),
             SyncUrgency::Later if partition.note_for_flush() => {
                 let mut later = lock(&self.later);
                 later.push(partition.clone());
@@ -123,9 +93,9 @@ impl Syncs {
         }
     }
 
-    fn request_all(&self, partitions: &[Arc<Partition>], urgency: Urgency) {
-        if let [only] = &self.directories[..] {
-            return only.commit.request(partitions, &mut only.scheduler(urgency));
+    fn request_all(&self, partitions: &[Arc<Partition>]) {
+        if let [(only, pool)] = &self.directories[..] {
+            return wake_if(only.committer.request(partitions), pool);
         }
         let mut placed = vec![Vec::new(); self.directories.len()];
         for partition in partitions {
@@ -134,8 +104,10 @@ impl Syncs {
                 placed[place].push(partition.clone());
             }
         }
-        for (directory, partitions) in self.directories.iter().zip(placed).filter(|it| !it.1.is_empty()) {
-            directory.commit.request(&partitions, &mut directory.scheduler(urgency));
+        for ((directory, pool), partitions) in
+            self.directories.iter().zip(placed).filter(|it| !it.1.is_empty())
+        {
+            wake_if(directory.committer.request(&partitions), pool);
         }
     }
 
@@ -143,24 +115,39 @@ impl Syncs {
     pub(crate) fn flush_noted(&self) {
         let noted = std::mem::take(&mut *lock(&self.later));
         noted.iter().for_each(|partition| partition.forget_note_for_flush());
-        self.request_all(&noted, Urgency::Soon);
+        self.request_all(&noted);
     }
 
-    /// See [`GroupCommit::tick`].
+    /// See [`Committer::tick`].
     pub fn tick(&self) {
-        self.directories.iter().for_each(|it| it.commit.tick(&mut it.scheduler(Urgency::Soon)));
+        self.directories.iter().for_each(|(directory, pool)| wake_if(directory.committer.tick(), pool));
     }
 
-    /// See [`GroupCommit::expire_entries`].
+    /// See [`Committer::expire_entries`].
     pub(crate) fn expire_entries(&self) {
-        self.directories.iter().for_each(|directory| directory.commit.expire_entries());
+        self.directories.iter().for_each(|(directory, _)| directory.committer.expire_entries());
     }
 
+    /// Does all syncs that are requested by now, and ends the threads.
     pub fn stop(&self) {
-        self.directories.iter().flat_map(|it| [&it.shared, &it.direct]).for_each(Flusher::stop);
-        // They are flushed when the logs are closed. A partition left in a list would keep its directory locked.
-        self.directories.iter().for_each(|directory| directory.commit.stop());
+        for (directory, pool) in &self.directories {
+            pool.stop();
+            // The others are flushed when the logs are closed. A partition left in a list would keep its directory locked.
+            directory.committer.stop();
+        }
         lock(&self.later).clear();
+    }
+}
+
+impl Drop for Syncs {
+    fn drop(&mut self) {
+        self.directories.iter().for_each(|(_, pool)| pool.stop());
+    }
+}
+
+fn wake_if(is_wanted: bool, pool: &Arc<Pool>) {
+    if is_wanted {
+        pool.wake();
     }
 }
 
@@ -171,24 +158,22 @@ impl SyncObserver for Syncs {
 }
 
 impl SyncBatch<'_> {
-    /// Ends the batch, and runs its light group on this thread if none is running. Another thread serves the other connections
+    /// Ends the batch, and runs an urgent job on this thread if one may begin. Another thread serves the other connections
     /// meanwhile, but the caller's own connection stands still. So this is done only if the log directory has been quick lately, and
     /// there is no other one that the connection's next requests could be for.
     pub fn sync_here(self) {
-        let [directory] = &self.syncs.directories[..] else { return };
-        if directory.quick_groups.load(Ordering::Relaxed) < QUICK_GROUPS_MIN
+        let [(directory, pool)] = &self.syncs.directories[..] else { return };
+        if directory.quick_jobs.load(Ordering::Relaxed) < QUICK_JOBS_MIN
             || self.partitions.borrow().is_empty()
         {
             return;
         }
         self.followers.take().wake();
-        let (mut is_due, mut schedule) = (false, directory.scheduler(Urgency::Now));
-        directory.commit.request(&self.partitions.take(), &mut |work| match work {
-            Work::Group(LIGHT_LANE) => is_due = true,
-            Work::Group(_) | Work::Alone(_) | Work::WriteBack => schedule(work),
-        });
-        if is_due {
-            blocking(|| directory.shared.flush_here(&directory.lanes[LIGHT_LANE]));
+        let (job, has_more) = directory.committer.request_here(&self.partitions.take());
+        wake_if(has_more, pool);
+        if let Some(job) = job {
+            blocking(|| directory.run(job));
+            wake_if(directory.committer.leave(), pool);
         }
     }
 
@@ -196,7 +181,7 @@ impl SyncBatch<'_> {
         self.followers.take().wake();
         let partitions = self.partitions.take();
         if !partitions.is_empty() {
-            self.syncs.request_all(&partitions, Urgency::Now);
+            self.syncs.request_all(&partitions);
         }
     }
 }
@@ -224,41 +209,23 @@ impl Drop for SyncBatch<'_> {
 }
 
 impl DirectorySyncs {
-    fn scheduler(&self, urgency: Urgency) -> impl FnMut(Work) {
-        move |work| match work {
-            Work::Alone(partition) => self.direct.request_of(&partition, urgency),
-            Work::Group(lane) => self.shared.request_of(&self.lanes[lane], urgency),
-            Work::WriteBack => self.shared.request_of(&self.write_back, urgency),
-        }
-    }
-}
-
-impl Flushable for JournalJob {
-    fn flush(&self) {
-        let Some(directory) = self.directory.upgrade() else { return };
-        let (commit, schedule) = (&directory.commit, &mut directory.scheduler(Urgency::Now));
-        if let Some(lane) = self.lane {
-            let Some(mut flush) = commit.begin_group(lane, schedule) else { return };
-            let began = Instant::now();
-            flush.sync();
-            if lane == LIGHT_LANE {
-                let in_a_row = directory.quick_groups.load(Ordering::Relaxed).saturating_add(1);
-                directory
-                    .quick_groups
-                    .store(if began.elapsed() < SLOW_WRITE { in_a_row } else { 0 }, Ordering::Relaxed);
-            }
-            commit.end_group(lane, flush, schedule);
-        } else if let Err(error) = commit.write_back(schedule) {
-            directory.logs.handle_failed_write_back(directory.place, &error);
+    fn work(&self, pool: &Arc<Pool>) {
+        while let Some((job, has_more)) = self.committer.next() {
+            wake_if(has_more, pool);
+            self.run(job);
         }
     }
 
-    fn flush_state(&self) -> &FlushState {
-        &self.state
-    }
-
-    fn owner(&self) -> u64 {
-        self.lane.is_some().into()
+    fn run(&self, mut job: Job) {
+        let began = Instant::now();
+        job.sync(&self.committer);
+        if job.kind().is_urgent() {
+            let in_a_row = self.quick_jobs.load(Ordering::Relaxed).saturating_add(1);
+            self.quick_jobs.store(if began.elapsed() < SLOW_WRITE { in_a_row } else { 0 }, Ordering::Relaxed);
+        }
+        if let Err(error) = self.committer.end(job) {
+            self.logs.handle_failed_write_back(self.place, &error);
+        }
     }
 }
 
@@ -292,13 +259,13 @@ mod tests {
             partition.append_in(&batch, &header, payload, Acks::All, None, 0).unwrap();
             partition
         });
-        let flusher = &observer.syncs.directories[0].shared;
-        assert_eq!((batch.partitions.borrow().len(), flusher.flush_count()), (2, 0));
+        let journal = logs.journals().next().unwrap();
+        assert_eq!((batch.partitions.borrow().len(), journal.sync_count()), (2, 0));
         assert!(follower.take().is_empty());
         drop(batch);
         assert_eq!(follower.take(), [0, 1]);
         // This waits for all flushes that were requested.
         observer.syncs.stop();
-        assert_eq!((partitions.map(|it| it.high_watermark()), flusher.flush_count()), ([Offset(1); 2], 1));
+        assert_eq!((partitions.map(|it| it.high_watermark()), journal.sync_count()), ([Offset(1); 2], 1));
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_node::config::{BrokerConfig, effective};
+use ottla_cluster::features::{OTTLA_FEATURE, OVERLAPPING_FRAMES_LEVEL};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, TopicImage};
 use ottla_cluster::machine::DeletedTopics;
 use ottla_coordinator::recover_quorum::is_recovered_between;
@@ -72,6 +73,9 @@ impl Reconciler {
     /// Applies `delta`, which results in `image`. The image must be published only after that. Blocks on files when topics are deleted.
     pub fn apply(&self, image: &MetadataImage, delta: &MetadataDelta) {
         self.observer.logs.use_checksums();
+        if image.feature(OTTLA_FEATURE) >= OVERLAPPING_FRAMES_LEVEL {
+            self.observer.logs.journals().for_each(|journal| journal.allow_overlapping_frames());
+        }
         if !delta.topics_removed.is_empty() {
             let deleted = delta.topics_removed.values().map(|topic| (Str::from(&*topic.name), topic.id));
             let deleted = deleted.collect();
@@ -145,17 +149,11 @@ impl Host for Applying<'_> {
         self.reconciler.topics.get(topic.id).map_or_else(Vec::new, |served| served.replicas.clone())
     }
 
-    fn create(
-        &mut self,
-        topic: &TopicImage,
-        key: PartitionKey,
-        settings: Arc<TopicSettings>,
-    ) -> Arc<Partition> {
+    fn create(&mut self, _: &TopicImage, key: PartitionKey, settings: Arc<TopicSettings>) -> Arc<Partition> {
         let Reconciler { config, observer, replication, .. } = self.reconciler;
         let partition =
             Partition::new(key, BrokerId(config.node_id), settings, observer.logs.clone(), observer.clone());
         partition.set_lag_limit(replication.lag_ms_max());
-        partition.set_topic_owner(topic.owner.as_deref());
         partition
     }
 

@@ -507,7 +507,7 @@ async fn create_first_users(state: &State, handle: &CoordinatorHandle) -> anyhow
     Ok(())
 }
 
-/// Puts the parts of a broker together. Of their tasks and threads, only the flusher and the writer of markers run yet.
+/// Puts the parts of a broker together. Of their tasks and threads, only the committers and the writer of markers run yet.
 pub(crate) fn assemble(
     config: &Arc<BrokerConfig>,
     metrics: &Arc<Metrics>,

@@ -307,7 +307,7 @@ mod tests {
     use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
     use ottla_storage::descriptors::Descriptors;
     use ottla_storage::directory::{CheckpointOffsets, Identity, LogDirectory};
-    use ottla_storage::log::{Acknowledged, Log, LogConfig, SyncTicket};
+    use ottla_storage::log::{Acknowledged, JournalWrite, Log, LogConfig};
     use ottla_storage::mending::Hole;
 
     use super::*;
@@ -372,11 +372,10 @@ mod tests {
                 let batch = builder.finish().unwrap();
                 let header = BatchHeader::parse(&batch).unwrap();
                 log.append_as(Acknowledged::AfterSync, &header, &batch[HEADER_BYTES..], 0).unwrap();
-                let mut tickets = [log.sync_begin()];
-                assert_eq!(SyncTicket::write_to_journal(&mut tickets, directory.journal()), 1);
-                let [mut ticket] = tickets;
-                ticket.sync().unwrap();
-                log.sync_end(ticket).unwrap();
+                let ticket = log.journal_begin(directory.journal()).unwrap();
+                let ticket = JournalWrite::begin(directory.journal(), vec![ticket]).finish().remove(0);
+                assert!(ticket.is_durable());
+                log.journal_end(ticket).unwrap();
             }
             let offsets =
                 CheckpointOffsets { recovery_point: Offset(count), ..CheckpointOffsets::of(&log, Offset(0)) };

@@ -12,7 +12,7 @@ use ottla_storage::files::faulty::FaultyFiles;
 use ottla_storage::files::real::RealFiles;
 use ottla_storage::files::{Files, Open};
 use ottla_storage::journal::{JournalContents, JournalLimits};
-use ottla_storage::log::{Acknowledged, Log, LogConfig, OpenFrom, SyncTicket};
+use ottla_storage::log::{Acknowledged, JournalWrite, Log, LogConfig, OpenFrom};
 use ottla_storage::meta::PartitionMetadata;
 use tempfile::TempDir;
 
@@ -183,10 +183,10 @@ fn written_by_storage(file_bytes: u64, frames: usize) -> (TempDir, u64) {
             0,
         )
         .unwrap();
-        let mut ticket = log.sync_begin();
-        assert_eq!(SyncTicket::write_to_journal(std::slice::from_mut(&mut ticket), journal), 1);
-        ticket.sync().unwrap();
-        log.sync_end(ticket).unwrap();
+        let ticket =
+            JournalWrite::begin(journal, vec![log.journal_begin(journal).unwrap()]).finish().remove(0);
+        assert!(ticket.is_durable());
+        log.journal_end(ticket).unwrap();
     }
     let copy = tempfile::tempdir().unwrap();
     for entry in files.list(data).unwrap().iter().filter(|entry| !entry.is_dir && entry.name != RESERVE_FILE)

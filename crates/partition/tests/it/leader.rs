@@ -1,9 +1,9 @@
-//! One partition that is led here, with a flusher that does nothing by itself: what is visible, refused and released when.
+//! One partition that is led here, with a committer that does nothing by itself: what is visible, refused and released when.
 
 use std::future::Future as _;
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use ottla_cluster::replica::{Durability, Following, Leadership, Proposal};
 use ottla_partition::append::{Acks, Appended};
+use ottla_partition::commit::Committer;
 use ottla_partition::error::Fault;
-use ottla_partition::flush::Flush;
 use ottla_partition::observers::{DiskObserver, HealthObserver, ReplicationObserver, SyncObserver};
 use ottla_partition::partition::{OpenLog, OpenedLog, SyncUrgency};
 use ottla_partition::read::ReadLimits;
@@ -27,7 +27,6 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{self, FaultyFiles, Operation};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::names::TopicPartition;
-use ottla_storage::pacing::Permit;
 
 use crate::pair::node::change;
 
@@ -45,8 +44,7 @@ pub(crate) struct TestObserver {
     gates: Mutex<Option<(Sender<()>, Receiver<()>)>>,
     /// Why the partition's directory cannot be named, if it cannot.
     unnamed: Mutex<Option<LogError>>,
-    /// Dropped as soon as a flush is not watched.
-    pub(crate) permit: Mutex<Option<Permit>>,
+    pub(crate) watched_flushes: AtomicU64,
     /// Called before each wait for the disk during which other connections continue.
     pub(crate) before_disk_wait: Mutex<Option<Box<dyn Fn() + Send>>>,
 }
@@ -98,8 +96,12 @@ impl SyncObserver for TestObserver {
 }
 
 impl DiskObserver for TestObserver {
-    fn flush_ends(&self, _: &PartitionKey) {
-        *self.permit.lock().unwrap() = None;
+    fn flush_begins(&self, _: &PartitionKey) -> u64 {
+        self.watched_flushes.fetch_add(1, Ordering::SeqCst)
+    }
+
+    fn flush_ends(&self, _: u64) {
+        self.watched_flushes.fetch_sub(1, Ordering::SeqCst);
     }
 
     fn wait_for_disk(&self, work: &mut dyn FnMut()) {
@@ -153,7 +155,7 @@ pub(crate) fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>)
         flushes_under_lock: AtomicUsize::new(0),
         gates: Mutex::default(),
         unnamed: Mutex::default(),
-        permit: Mutex::default(),
+        watched_flushes: AtomicU64::new(0),
         before_disk_wait: Mutex::default(),
     });
     let settings = settings(LogConfig::default(), Durability::Durable);
@@ -361,7 +363,7 @@ fn who_waits_learns_that_the_partition_is_gone_or_offline() {
         assert!(format!("{error:?}").starts_with(expected), "{error:?}");
         let again = append(&partition, Acks::Leader).unwrap_err();
         assert!(format!("{again:?}").starts_with(expected), "{again:?}");
-        // Whatever the flusher still had to do is over.
+        // Whatever the committer still had to do is over.
         files.heal();
         partition.flush_now();
         assert!(append(&partition, Acks::Leader).is_err());
@@ -634,14 +636,17 @@ fn what_was_acknowledged_from_memory_is_synced_when_the_topic_becomes_durable() 
 /// `flush.ms` counts for what came while others were synced.
 #[test]
 fn what_a_sync_has_begun_with_does_not_wait_for_one() {
-    let (_, _, partition) = led();
+    let (_, owner, partition) = led();
     append(&partition, Acks::Leader).unwrap();
     assert_eq!(partition.unsynced_for_ms(NOW + 70), Some(70));
-    let mut flush = Flush::alone(&partition).unwrap();
+    let committer = Committer::new(owner.directory.journal().clone());
+    assert!(committer.request(std::slice::from_ref(&partition)));
+    let (mut job, _) = committer.next().unwrap();
+    job.begin(&committer);
     assert_eq!(partition.unsynced_for_ms(NOW + 70), None);
     append(&partition, Acks::Leader).unwrap();
-    flush.sync();
-    flush.end();
+    job.sync(&committer);
+    committer.end(job).unwrap();
     assert_eq!(partition.unsynced_for_ms(NOW + 70), Some(70));
 }
 

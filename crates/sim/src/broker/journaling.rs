@@ -1,16 +1,15 @@
-//! Does the work of each log directory's group commit by timers, where a broker has threads.
+//! Does the jobs of each log directory's committer by timers, where a broker has threads.
 
 use std::sync::Arc;
 
 use ottla_partition::Partition;
-use ottla_partition::commit::{GroupCommit, LIGHT_LANE, Work};
-use ottla_partition::flush::Flush;
+use ottla_partition::commit::{Committer, Job, JobKind, Route};
 use ottla_partition::observers::HealthObserver as _;
 use ottla_partition::partition::SyncUrgency;
 use ottla_storage::directory::LogDirectory;
 use ottla_storage::files::is_no_space;
-use ottla_storage::journal::JournalLimits;
-use ottla_storage::pacing::Pacer;
+use ottla_storage::journal::{Journal, JournalLimits};
+use ottla_storage::pacing::{Pacer, WriterClass};
 
 use super::Process;
 use crate::env::Env;
@@ -20,7 +19,9 @@ use crate::small_map::SmallMap;
 /// How the journal is used in a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JournalConfig {
-    pub(super) limits: JournalLimits,
+    limits: JournalLimits,
+    /// False for the format of the last release.
+    overlaps: bool,
     /// Whether the disks behave as if they were saturated.
     is_saturated: bool,
 }
@@ -31,6 +32,7 @@ impl JournalConfig {
         if seed % 5 == 4 {
             return Self {
                 limits: JournalLimits { entry_bytes: 0, ..JournalLimits::default() },
+                overlaps: false,
                 is_saturated: false,
             };
         }
@@ -42,7 +44,14 @@ impl JournalConfig {
             buffer_bytes: 1 << env.random.between(11, 18),
             backlog_bytes: 16 << (seed % 7),
         };
-        Self { limits, is_saturated: seed % 3 == 1 }
+        Self { limits, overlaps: seed % 4 != 2, is_saturated: seed % 3 == 1 }
+    }
+
+    pub(super) fn apply_to(self, journal: &Journal) {
+        journal.set_limits(self.limits);
+        if self.overlaps {
+            journal.allow_overlapping_frames();
+        }
     }
 
     /// Neither kind waits or reads a clock.
@@ -54,29 +63,29 @@ impl JournalConfig {
 /// The syncs of a process.
 pub(super) struct Syncs {
     /// In the order of the directories.
-    commits: Vec<GroupCommit>,
-    /// When each job that is wanted is to begin.
+    committers: Vec<Committer>,
+    /// When each step that is wanted is due.
     due_us: SmallMap<SyncJob, u64>,
-    /// Each flush with whether its bytes have reached the disk.
-    running: SmallMap<SyncJob, (Flush, bool)>,
+    /// By their numbers, each with the index of its directory.
+    running: SmallMap<u64, (usize, Job)>,
+    begun: u64,
 }
 
 impl Syncs {
     pub(super) fn of(directories: &[LogDirectory]) -> Self {
-        let commits = directories.iter().map(|it| GroupCommit::new(it.journal().clone())).collect();
-        Self { commits, due_us: SmallMap::default(), running: SmallMap::default() }
+        let committers = directories.iter().map(|it| Committer::new(it.journal().clone())).collect();
+        Self { committers, due_us: SmallMap::default(), running: SmallMap::default(), begun: 0 }
     }
 
     pub(super) fn is_flushing(&self, partition: &Arc<Partition>) -> bool {
-        self.running.values().any(|(flush, _)| flush.includes(partition))
+        self.running.values().any(|(_, job)| job.includes(partition))
     }
 }
 
 impl Process {
     pub(super) fn want_sync(&mut self, env: &mut Env, tp: Tp, urgency: SyncUrgency) {
         match urgency {
-            SyncUrgency::Now => self.request_sync(env, tp),
-            SyncUrgency::Soon => self.want_job(env, SyncJob::Request(tp), 2_000),
+            SyncUrgency::Now | SyncUrgency::Soon => self.request_sync(env, tp),
             SyncUrgency::Later => self.want_job(env, SyncJob::Request(tp), 100_000),
         }
     }
@@ -85,39 +94,17 @@ impl Process {
         let Some(partition) = self.partitions.get(&tp).cloned() else { return };
         let directory = self.directory_of(&partition);
         let at = self.owner.directories.iter().position(|other| Arc::ptr_eq(other, directory));
-        self.with_commit(env, at.expect("it is one of them"), |commit, schedule| {
-            commit.request(&[partition], schedule)
-        });
+        let at = at.expect("it is one of them");
+        if self.syncs.committers[at].request(&[partition]) {
+            self.wake(env, at);
+        }
     }
 
-    /// Calls the group commit of a directory, and sets timers for the work that becomes due.
-    fn with_commit<T>(
-        &mut self,
-        env: &mut Env,
-        at: usize,
-        call: impl FnOnce(&GroupCommit, &mut dyn FnMut(Work)) -> T,
-    ) -> T {
-        let mut due = Vec::new();
-        let result = call(&self.syncs.commits[at], &mut |work| due.push(work));
-        for work in due {
-            let (job, longest_us) = match work {
-                // The running flush asks again at its end, so no timer is needed.
-                Work::Alone(partition) if self.syncs.is_flushing(&partition) => {
-                    assert!(Flush::alone(&partition).is_none(), "a partition has one flush at a time");
-                    continue;
-                }
-                Work::Alone(partition) => {
-                    (SyncJob::Alone((partition.key().topic_id, partition.key().index)), 100)
-                }
-                Work::Group(lane) => {
-                    (SyncJob::Group(at, lane), if env.random.one_in(30) { 30_000 } else { 1000 })
-                }
-                Work::WriteBack => (SyncJob::WriteBack(at), 500_000),
-            };
-            let after_us = env.random.below(longest_us);
-            self.want_job(env, job, after_us);
-        }
-        result
+    /// Stands for a thread that is woken.
+    fn wake(&mut self, env: &mut Env, at: usize) {
+        let longest_us = if env.random.one_in(30) { 30_000 } else { 1000 };
+        let after_us = env.random.below(longest_us);
+        self.want_job(env, SyncJob::Next(at), after_us);
     }
 
     fn want_job(&mut self, env: &mut Env, job: SyncJob, after_us: u64) {
@@ -127,82 +114,88 @@ impl Process {
         }
     }
 
-    pub(super) fn begin_job(&mut self, env: &mut Env, job: SyncJob) {
-        let is_due = self.syncs.due_us.get(&job).is_some_and(|due_us| *due_us <= env.now_us);
-        if !is_due || self.syncs.running.get(&job).is_some() {
+    pub(super) fn begin_job(&mut self, env: &mut Env, wanted: SyncJob) {
+        if self.syncs.due_us.get(&wanted).is_none_or(|due_us| *due_us > env.now_us) {
             return;
         }
-        self.syncs.due_us.remove(&job);
-        let flush = match job {
+        self.syncs.due_us.remove(&wanted);
+        let at = match wanted {
             SyncJob::Request(tp) => return self.request_sync(env, tp),
-            SyncJob::WriteBack(at) => return self.write_back(env, at),
-            SyncJob::Alone(tp) => self.partitions.get(&tp).and_then(Flush::alone),
-            SyncJob::Group(at, lane) => {
-                self.with_commit(env, at, |commit, schedule| commit.begin_group(lane, schedule))
-            }
+            SyncJob::Next(at) => at,
         };
-        let Some(mut flush) = flush else { return };
-        if matches!(job, SyncJob::Group(_, lane) if lane != LIGHT_LANE) {
-            env.trace.count(if flush.bypasses_journal() { "journal bypasses" } else { "heavy groups" });
-        }
-        let is_synced = env.random.one_in(2);
-        if is_synced {
-            sync(env, &mut flush);
-        }
-        self.syncs.running.insert(job, (flush, is_synced));
-        let slow_us = if env.random.one_in(60) { env.random.below(60_000) } else { 0 };
-        let takes_us =
-            env.random.between(200, 2000) + slow_us + self.hangs_until_us.saturating_sub(env.now_us);
-        let takes_us = env.slow_nodes.begin_sync(env.now_us, self.address(), takes_us);
-        self.wait(env, takes_us, Timer::Flushed(job));
-    }
-
-    pub(super) fn end_job(&mut self, env: &mut Env, job: SyncJob) {
-        let Some((mut flush, is_synced)) = self.syncs.running.remove(&job) else { return };
-        if !is_synced {
-            sync(env, &mut flush);
-        }
-        if self.syncs.due_us.get(&job).is_some() {
-            self.wait(env, 0, Timer::Flush(job));
-        }
-        if let SyncJob::Group(at, lane) = job {
-            self.with_commit(env, at, |commit, schedule| commit.end_group(lane, flush, schedule));
-        } else {
-            flush.end();
-        }
-    }
-
-    /// Ends the running flushes that a broker would wait for.
-    pub(super) fn finish_flushes(&mut self, env: &mut Env, is_awaited: impl Fn(&Flush) -> bool) {
-        let awaited = self.syncs.running.iter().filter(|(_, (flush, _))| is_awaited(flush));
-        for job in awaited.map(|(job, _)| *job).collect::<Vec<_>>() {
-            self.end_job(env, job);
-        }
-    }
-
-    /// Gives the group commits their tick, and now and then retires files that are not full, as their age would.
-    pub(super) fn tick_syncs(&mut self, env: &mut Env) {
-        for at in 0..self.syncs.commits.len() {
-            if env.random.one_in(3) {
-                self.syncs.commits[at].expire_entries();
+        let committer = &self.syncs.committers[at];
+        let Some((mut job, has_more)) = committer.next() else { return };
+        let is_frame = |job: &Job| matches!(job.kind(), JobKind::Group(_, Route::Frame | Route::PacedFrame));
+        match job.kind() {
+            JobKind::Group(_, Route::Bypass) => env.trace.count("journal bypasses"),
+            JobKind::Group(WriterClass::Heavy, _) => env.trace.count("heavy groups"),
+            JobKind::Group(..) if self.syncs.running.values().any(|(own, it)| *own == at && is_frame(it)) => {
+                env.trace.count("overlapping frames");
             }
-            self.with_commit(env, at, GroupCommit::tick);
+            JobKind::Group(..)
+            | JobKind::Sync
+            | JobKind::PacedSync
+            | JobKind::Retirement
+            | JobKind::Sweep => {}
+        }
+        let takes_us = if matches!(job.kind(), JobKind::Retirement | JobKind::Sweep) {
+            env.random.below(500_000)
+        } else {
+            // The bytes reach the disk at the job's beginning or at its end.
+            if env.random.one_in(2) {
+                job.sync(committer);
+            } else {
+                job.begin(committer);
+            }
+            let slow_us = if env.random.one_in(60) { env.random.below(60_000) } else { 0 };
+            let takes_us =
+                env.random.between(200, 2000) + slow_us + self.hangs_until_us.saturating_sub(env.now_us);
+            env.slow_nodes.begin_sync(env.now_us, self.address(), takes_us)
+        };
+        self.syncs.begun += 1;
+        self.syncs.running.insert(self.syncs.begun, (at, job));
+        self.wait(env, takes_us, Timer::Flushed(self.syncs.begun));
+        if has_more {
+            self.wake(env, at);
         }
     }
 
-    fn write_back(&mut self, env: &mut Env, at: usize) {
-        match self.with_commit(env, at, GroupCommit::write_back) {
-            Ok(true) => env.trace.count("journal files retired"),
-            Ok(false) => {}
+    pub(super) fn end_job(&mut self, env: &mut Env, number: u64) {
+        let Some((at, mut job)) = self.syncs.running.remove(&number) else { return };
+        let (committer, kind) = (&self.syncs.committers[at], job.kind());
+        let journaled = job.sync(committer);
+        match committer.end(job) {
+            Ok(()) if kind == JobKind::Retirement => env.trace.count("journal files retired"),
+            Ok(()) if kind == JobKind::Sweep => {}
+            Ok(()) => env.trace.count(["not journaled", "journaled", "journal groups"][journaled.min(2)]),
             Err(error) if is_no_space(&error) => {
                 env.trace.count("full behind the journal");
                 self.owner.no_room(&self.owner.directories[at], 0);
             }
             Err(error) => env.trace.tell(|| format!("broker {} cannot retire a journal: {error}", self.id)),
         }
+        if self.syncs.committers[at].leave() {
+            self.wake(env, at);
+        }
     }
-}
 
-fn sync(env: &mut Env, flush: &mut Flush) {
-    env.trace.count(["not journaled", "journaled", "journal groups"][flush.sync().min(2)]);
+    /// Ends the running jobs that a broker would wait for.
+    pub(super) fn finish_flushes(&mut self, env: &mut Env, is_awaited: impl Fn(&Job) -> bool) {
+        let awaited = self.syncs.running.iter().filter(|(_, (_, job))| is_awaited(job));
+        for number in awaited.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.end_job(env, number);
+        }
+    }
+
+    /// Gives the committers their tick, and now and then retires files that are not full, as their age would.
+    pub(super) fn tick_syncs(&mut self, env: &mut Env) {
+        for at in 0..self.syncs.committers.len() {
+            if env.random.one_in(3) {
+                self.syncs.committers[at].expire_entries();
+            }
+            if self.syncs.committers[at].tick() {
+                self.wake(env, at);
+            }
+        }
+    }
 }

@@ -304,7 +304,7 @@ impl Broker {
                 Identity { cluster_id: CLUSTER.to_owned(), node_id: self.id, new_directory_id: Uuid(id) };
             let opened = LogDirectory::open(self.disk.files.shared(), PathBuf::from(path), &identity);
             let (directory, found) = opened?;
-            directory.journal().set_limits(self.config.journal.limits);
+            self.config.journal.apply_to(directory.journal());
             let dropped = found.warnings.iter().find(|warning| warning.contains(DROPPED_RECORDS_PHRASE));
             assert_eq!(dropped, None, "every entry has its place, unless somebody changes the files");
             Ok((directory, found.partitions))

@@ -370,6 +370,10 @@ impl FaultyFile {
 }
 
 impl File for FaultyFile {
+    fn is_direct(&self) -> bool {
+        true
+    }
+
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let mut state = self.files.lock();
         state.check(Operation::Read, &self.path)?;

@@ -75,6 +75,10 @@ impl RealFile {
 }
 
 impl File for RealFile {
+    fn is_direct(&self) -> bool {
+        fcntl_getfl(&self.file).is_ok_and(|flags| flags.contains(OFlags::DIRECT))
+    }
+
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         retry(|| rustix::io::pread(&self.file, &mut *buf, position))
     }

@@ -63,6 +63,10 @@ impl WriteBuffers {
         free_bytes < 2 * self.disk_bytes() + MARGIN_BYTES
     }
 
+    pub(super) fn is_disk_low_now(&self) -> bool {
+        self.is_low(self.sample())
+    }
+
     pub(super) fn is_disk_low(&self) -> bool {
         let is_recent = self.appended_bytes.load(Ordering::Relaxed) < SAMPLE_BYTES;
         self.is_low(if is_recent { self.free_bytes.load(Ordering::Relaxed) } else { self.sample() })
@@ -132,7 +136,7 @@ impl WriteBuffers {
 
     /// Writes the buffers that were not appended to since the last call, or all if the disk is nearly full.
     pub(super) fn write_idle(&self) -> io::Result<()> {
-        let is_low = self.is_low(self.sample());
+        let is_low = self.is_disk_low_now();
         let due: Vec<Arc<str>> = {
             let segments = lock(&self.segments);
             let due = segments.iter().filter(|(_, (_, file))| is_low || file.check_idle());

@@ -63,13 +63,9 @@ impl JournalLimits {
         4 * self.entry_bytes
     }
 
-    /// For a lone log the journal saves no sync, only the update of the segment's length. That pays up to this size.
-    pub(super) fn lone_bytes(&self) -> u64 {
-        self.entry_bytes / 8
-    }
-
     /// Keeps the measured size at which a second write costs as much as a sync within reason.
-    pub(super) fn break_even_bytes(&self, measured_bytes: u64) -> u64 {
+    #[must_use]
+    pub fn break_even_bytes(&self, measured_bytes: u64) -> u64 {
         measured_bytes.clamp(self.entry_bytes, 16 * self.entry_bytes)
     }
 }

@@ -177,8 +177,10 @@ fn run(
 
 fn is_resumable(ends: &[(FramePosition, JournalFormat)]) -> bool {
     match ends {
-        [(_, JournalFormat::Recycled)] => true,
-        [(older, _), (current, JournalFormat::Recycled)] => older.generation + 1 == current.generation,
+        [(_, format)] => *format != JournalFormat::Growing,
+        [(older, _), (current, format)] => {
+            *format != JournalFormat::Growing && older.generation + 1 == current.generation
+        }
         _ => false,
     }
 }

@@ -32,9 +32,13 @@ impl Journal {
             // A killed process may not have synced its last frame.
             file.sync_data()?;
             let whole_blocks = file.size_bytes()? / DIRECT_BLOCK_BYTES as u64 * DIRECT_BLOCK_BYTES as u64;
-            Ok(JournalFile { file, format, next, size_bytes: whole_blocks.max(next.position) })
+            Ok(JournalFile::new(file, format, next, whole_blocks.max(next.position)))
         };
         let mut files = ends.iter().map(open).collect::<io::Result<Vec<_>>>()?;
+        if ends.iter().any(|(_, format)| *format == JournalFormat::Overlapping) {
+            // A frame without a number could be followed by one that the crash has left behind the torn end.
+            self.allow_overlapping_frames();
+        }
         let mut writer = lock(&self.writer);
         // It may claim these files, and has to release them when they are retired.
         writer.marker = match Marker::open(&*self.files, &self.dir, Open::ReadWrite) {

@@ -2,11 +2,10 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use ottla_protocol::ids::Offset;
 
-use super::format::{self, Frame, FramePosition, JournalFormat};
+use super::format::{self, FramePosition, JournalFormat};
 use super::segments::Segments;
 use super::{Journal, JournalFile, JournalLimits, Live, Writer, lock, marker};
 use crate::files::{File, is_no_space, is_passing, remove_if_there};
@@ -29,7 +28,7 @@ impl Journal {
     }
 
     /// Writes and syncs the segments that have entries in the oldest file, and recycles that; blocks. Entries are taken meanwhile. A
-    /// journal that has no entries gives its disk space back.
+    /// journal that has no entries gives its disk space back if the disk is nearly full.
     ///
     /// # Errors
     /// There was no room or no file descriptor, and it can be called again; or the directory is fenced.
@@ -39,7 +38,11 @@ impl Journal {
         if self.size_bytes() > 0 {
             self.turn(&mut writer);
         }
-        let Some(older) = &writer.older else { return self.remove_files(&mut writer) };
+        let Some(older) = &writer.older else {
+            // With entries, it has found no room for a second file.
+            let is_kept = self.size_bytes() == 0 && !self.buffers.is_disk_low_now();
+            return if is_kept { Ok(()) } else { self.remove_files(&mut writer) };
+        };
         let (generation, format) = (older.next.generation, older.format);
         drop(writer);
         let segments = lock(&self.live).older.clone().unwrap_or_default();
@@ -70,7 +73,7 @@ impl Journal {
         // The generation is the number in the file's name, so a new name makes all frames stale at once, even on a full disk.
         let (old_name, new_name) =
             (format::path(&self.dir, generation), format::path(&self.dir, generation + 2));
-        let is_recycled = format == JournalFormat::Recycled
+        let is_recycled = format != JournalFormat::Growing
             && (self.files.rename(&old_name, &new_name).is_ok() || self.files.exists(&new_name)?);
         if !is_recycled {
             self.remove_file(generation)?;
@@ -78,10 +81,13 @@ impl Journal {
         // Until then its entries may come back, and have to be cancelled.
         self.sync_dir()?;
         let mut writer = lock(&self.writer);
-        let next = FramePosition { generation: generation + 2, position: 0, previous_end: 0 };
+        let next = FramePosition { generation: generation + 2, ..FramePosition::default() };
         writer.spare = writer.older.take().filter(|_| is_recycled).map(|older| JournalFile { next, ..older });
         lock(&self.live).older = None;
         self.publish(&writer);
+        if self.size_bytes() == 0 {
+            self.frame_memory.release();
+        }
         Ok(())
     }
 
@@ -95,6 +101,7 @@ impl Journal {
     }
 
     fn remove_files(&self, writer: &mut Writer) -> io::Result<()> {
+        self.await_all(writer);
         let Some(current) = writer.current.as_ref().map(|file| file.next.generation) else { return Ok(()) };
         let Live { current: newer, older } = lock(&self.live).clone();
         for segments in older.iter().chain([&newer]) {
@@ -116,8 +123,7 @@ impl Journal {
         // The entries stay known until they cannot come back. A new file is made only with a sync of the directory.
         *writer = Writer { next_generation: current + 2, ..Writer::default() };
         self.publish(writer);
-        self.lone_syncs.store(0, Ordering::Relaxed);
-        lock(&self.frame_memory).clear();
+        self.frame_memory.release();
         lock(&self.live).older = None;
         self.sync_dir()?;
         *lock(&self.live) = Live::default();
@@ -175,8 +181,7 @@ impl Journal {
             }
         }
         self.sync_segments(&segments, self.limits().few_segments)?;
-        let appended = self.append(&mut lock(&self.writer), &mut Frame::of_voids(&voided, below));
-        match appended {
+        match self.append_voids(&voided, below) {
             Err(error) if is_no_space(&error) => return self.drain(),
             appended => appended?,
         }

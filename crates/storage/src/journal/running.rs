@@ -15,6 +15,8 @@ pub(super) struct RunningSyncs {
 struct Numbers {
     next: u64,
     running: BTreeSet<u64>,
+    /// The threads that wait. A notification is a system call even without any.
+    waiting: usize,
 }
 
 /// A sync runs until this is dropped.
@@ -30,16 +32,20 @@ impl RunningSyncs {
     }
 
     pub(super) fn wait_for_earlier(&self) {
-        let numbers = lock(&self.numbers);
+        let mut numbers = lock(&self.numbers);
+        numbers.waiting += 1;
         let later = numbers.next;
         let is_running = |numbers: &mut Numbers| numbers.running.first().is_some_and(|first| *first < later);
-        drop(self.ended.wait_while(numbers, is_running).unwrap_or_else(PoisonError::into_inner));
+        self.ended.wait_while(numbers, is_running).unwrap_or_else(PoisonError::into_inner).waiting -= 1;
     }
 }
 
 impl Drop for RunningSync<'_> {
     fn drop(&mut self) {
-        lock(&self.0.numbers).running.remove(&self.1);
-        self.0.ended.notify_all();
+        let mut numbers = lock(&self.0.numbers);
+        numbers.running.remove(&self.1);
+        if numbers.waiting > 0 {
+            self.0.ended.notify_all();
+        }
     }
 }

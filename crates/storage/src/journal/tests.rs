@@ -6,11 +6,13 @@ use super::*;
 use crate::descriptors::Descriptors;
 use crate::directory::{DirectoryError, Identity, LogDirectory};
 use crate::files::faulty::{Fault, FaultyFiles, Operation, Survival};
-use crate::log::{Acknowledged, Log, LogConfig, LogError, SyncTicket};
+use crate::log::{Acknowledged, JournalTicket, JournalWrite, Log, LogConfig, LogError, SyncTicket};
 use crate::meta::PartitionMetadata;
 use crate::names::TopicPartition;
+use crate::pacing::WriterClass;
 
 mod growing;
+mod overlapping;
 mod recycled;
 mod synced_frames;
 mod write_back;
@@ -62,18 +64,30 @@ fn append_as(log: &mut Log, acknowledged: Acknowledged) -> Result<(), LogError> 
     log.append_as(acknowledged, &BatchHeader::parse(&batch).unwrap(), &batch[HEADER_BYTES..], 0)
 }
 
-/// Whether the journal has taken the ticket.
-fn complete(journal: &Journal, log: &mut Log, mut ticket: SyncTicket) -> bool {
-    let taken = SyncTicket::write_to_journal(std::slice::from_mut(&mut ticket), journal);
-    ticket.sync().unwrap();
-    log.sync_end(ticket).unwrap();
-    taken == 1
+/// Whether the journal has taken the ticket. Otherwise the log is synced.
+fn complete(journal: &Arc<Journal>, log: &mut Log, ticket: Option<JournalTicket>) -> bool {
+    let ticket = ticket.map(|ticket| JournalWrite::begin(journal, vec![ticket]).finish().remove(0));
+    let is_durable = ticket.as_ref().is_some_and(JournalTicket::is_durable);
+    ticket.into_iter().for_each(|ticket| log.journal_end(ticket).unwrap());
+    if !is_durable {
+        log.sync().unwrap();
+    }
+    is_durable
 }
 
-fn write(journal: &Journal, log: &mut Log) -> bool {
+fn write(journal: &Arc<Journal>, log: &mut Log) -> bool {
     append(log);
-    let ticket = log.sync_begin();
+    let ticket = log.journal_begin(journal);
     complete(journal, log, ticket)
+}
+
+/// Writes the tails of all logs in one frame.
+fn write_all(journal: &Arc<Journal>, logs: &mut [Log]) {
+    let tickets = logs.iter_mut().map(|log| log.journal_begin(journal).unwrap()).collect();
+    for (log, ticket) in logs.iter_mut().zip(JournalWrite::begin(journal, tickets).finish()) {
+        assert!(ticket.is_durable());
+        log.journal_end(ticket).unwrap();
+    }
 }
 
 fn after_power_loss(files: &FaultyFiles) -> FaultyFiles {
@@ -107,7 +121,7 @@ fn neither_entries_nor_an_outstanding_ticket_undo_a_truncation() {
     let (files, journal, mut log) = with_limits(JournalLimits::default());
     assert!(write(&journal, &mut log) && write(&journal, &mut log));
     append(&mut log);
-    let ticket = log.sync_begin();
+    let ticket = log.journal_begin(&journal);
     log.truncate_to(Offset(1), 0).unwrap();
     assert!(!complete(&journal, &mut log, ticket));
     assert_eq!(end_after_power_loss(&files), 1);
@@ -120,13 +134,8 @@ fn two_full_files_take_nothing_until_one_is_retired() {
     let (files, journal, mut log) = with_limits(JournalLimits { file_bytes: 1, ..JournalLimits::default() });
     assert!(write(&journal, &mut log) && journal.wants_retiring() && !journal.is_full(WriterClass::Heavy));
     assert!(write(&journal, &mut log) && journal.is_full(WriterClass::Heavy));
-    assert!(!journal.chooses(journal.pacer.device(), WriterClass::Heavy, 2, 100));
     journal.retire().unwrap();
-    assert!(
-        journal.chooses(journal.pacer.device(), WriterClass::Heavy, 2, 100)
-            && write(&journal, &mut log)
-            && write(&journal, &mut log)
-    );
+    assert!(!journal.is_full(WriterClass::Heavy) && write(&journal, &mut log) && write(&journal, &mut log));
     journal.drain().unwrap();
     assert!(journal.size_bytes() == 0 && !exists(&files.list(Path::new("/data")).unwrap()));
     assert_eq!(end_after_power_loss(&files), 4);
@@ -202,9 +211,7 @@ fn a_file_holds_more_if_very_many_logs_share_it() {
         (0..).take(2 * LOGS_PER_FILE_SIZE).map(|i| open_partition(&directory, i)).collect();
     let mut round = || {
         logs.iter_mut().for_each(append);
-        let mut tickets: Vec<_> = logs.iter_mut().map(Log::sync_begin).collect();
-        assert_eq!(SyncTicket::write_to_journal(&mut tickets, journal), logs.len());
-        logs.iter_mut().zip(tickets).for_each(|(log, ticket)| assert!(complete(journal, log, ticket)));
+        write_all(journal, &mut logs);
         (journal.size_bytes() / file_bytes, journal.wants_retiring())
     };
     assert_eq!([(); 4].map(|()| round()), [(0, false), (1, false), (1, false), (2, true)]);

@@ -1,7 +1,8 @@
 //! What of a log's segments and names is on disk, and what the next sync has to bring there.
 //!
 //! A change is recorded as unsynced. [`Durability::begin_ticket`] hands all of that to a ticket; when it is back,
-//! [`Durability::release`] follows, and after a success [`Durability::note_synced`] and [`Durability::advance`].
+//! [`Durability::release`] follows, and after a success [`Durability::note_synced`] and [`Durability::advance`]. A log has either one
+//! such ticket, or any number of tickets for the journal ([`Durability::begin_tail`]), each of which continues the one before.
 
 use std::io;
 use std::path::Path;
@@ -12,6 +13,7 @@ use ottla_protocol::ids::Offset;
 use super::rolled::{Pinned, Rolled};
 use crate::descriptors::Descriptors;
 use crate::files::Files;
+use crate::journal::Offer;
 use crate::meta::PartitionMetadata;
 use crate::segment::{Segment, SegmentFile};
 
@@ -25,7 +27,7 @@ pub(crate) struct Durability {
     in_flight: InFlight,
     /// Recovery did not sync the active segment: its file on disk may still be longer than in the page cache.
     is_cut_unsynced: bool,
-    /// Only an entry of the journal vouches for the directory, its topic id and its first segment. Replay would make them anew,
+    /// At most an entry of the journal vouches for the directory, its topic id and its first segment. Replay would make them anew,
     /// without what a direct sync has written: so that has to sync them.
     has_lazy_names: bool,
 }
@@ -56,13 +58,16 @@ pub(super) struct Missed {
     pub(super) names: bool,
 }
 
-/// The data of an outstanding ticket. How much of it is on disk is unknown.
+/// The data of the outstanding tickets. How much of it is on disk is unknown.
 #[derive(Debug, Default)]
 struct InFlight {
+    tickets: usize,
     rolled: Vec<Arc<Rolled>>,
     data: Option<Arc<SegmentFile>>,
-    /// While it lives, the journal may take the ticket.
-    offer: Option<Arc<()>>,
+    /// Present if they are tickets for the journal.
+    offer: Option<Arc<Offer>>,
+    /// The log's first offset and its end at the last ticket for the journal.
+    bounds: Option<(Offset, Offset)>,
 }
 
 impl Durability {
@@ -239,20 +244,60 @@ impl Durability {
     }
 
     /// What a new ticket has to sync. Its file stays pinned until it is back; an append in between pins that once more.
-    pub(super) fn begin_ticket(&mut self, offer: Arc<()>) -> Unsynced {
+    pub(super) fn begin_ticket(&mut self) -> Unsynced {
         let mut taken = std::mem::take(&mut self.unsynced);
         let has_lazy_names = std::mem::take(&mut self.has_lazy_names);
         // Closed segments get side files, and their markers are removed.
         taken.dir |= has_lazy_names || !taken.rolled.is_empty();
         taken.parent |= has_lazy_names;
-        let data = taken.data.clone();
-        self.in_flight = InFlight { rolled: taken.rolled.clone(), data, offer: Some(offer) };
+        assert!(
+            self.in_flight.offer.is_none(),
+            "a sync of the segments does not overlap with frames of the journal"
+        );
+        self.in_flight = InFlight {
+            tickets: 1,
+            rolled: taken.rolled.clone(),
+            data: taken.data.clone(),
+            offer: None,
+            bounds: None,
+        };
         taken
     }
 
-    /// The journal must not take the outstanding ticket any more.
+    /// Hands the unsynced tail, which begins at `from`, to a ticket for the journal. `None` unless the journal has taken all that is
+    /// in flight. The file stays pinned until [`Durability::release_tail`].
+    pub(super) fn begin_tail(&mut self, from: u64, bounds: (Offset, Offset)) -> Option<Arc<Offer>> {
+        let InFlight { tickets, data, offer, .. } = &mut self.in_flight;
+        let file = self.unsynced.data.as_ref()?;
+        if *tickets == 0 {
+            (*data, *offer) = (Some(Arc::clone(file)), Some(Offer::at(from)));
+        }
+        let is_same_file = data.as_ref().is_some_and(|data| Arc::ptr_eq(data, file));
+        let offer = Arc::clone(offer.as_ref().filter(|offer| is_same_file && offer.continues_at(from))?);
+        *tickets += 1;
+        self.in_flight.bounds = Some(bounds);
+        let Unsynced { dir, parent, .. } = std::mem::take(&mut self.unsynced);
+        self.has_lazy_names |= dir || parent;
+        Some(offer)
+    }
+
+    /// Whether an outstanding ticket for the journal was made with these bounds.
+    pub(super) fn has_tail_with(&self, bounds: (Offset, Offset)) -> bool {
+        self.in_flight.bounds == Some(bounds)
+    }
+
+    /// The journal must not take the outstanding tickets any more.
     pub(super) fn withdraw_offer(&mut self) {
-        self.in_flight.offer = None;
+        self.in_flight.offer.iter().for_each(|offer| offer.withdraw());
+    }
+
+    /// A ticket for the journal is back, whatever its result is.
+    pub(super) fn release_tail(&mut self, file: &SegmentFile) {
+        self.in_flight.tickets -= 1;
+        if self.in_flight.tickets == 0 {
+            self.in_flight = InFlight::default();
+        }
+        file.unpin();
     }
 
     /// The ticket is back, whatever its result is.
@@ -264,9 +309,8 @@ impl Durability {
         }
     }
 
-    /// The ticket's data is on disk, in the segments or in the journal. Names that it has missed are left to the next one.
-    pub(super) fn note_synced(&mut self, taken: &Unsynced, is_journaled: bool, missed: &Missed) {
-        self.has_lazy_names |= is_journaled && taken.parent;
+    /// The ticket's data is on disk. Names that it has missed are left to the next one.
+    pub(super) fn note_synced(&mut self, taken: &Unsynced, missed: &Missed) {
         self.is_cut_unsynced &= taken.data.is_none() || missed.data.is_some();
         self.unsynced.dir |= missed.names && taken.dir;
         self.unsynced.parent |= missed.names && taken.parent;

@@ -10,9 +10,7 @@ use ottla_protocol::ids::Offset;
 use super::store::SegmentStore;
 use super::{Log, LogError};
 use crate::directory::RESERVE_BYTES;
-use crate::journal::{BufferedSegment, Journal, SPARED_BYTES, Tail};
-use crate::meta::PartitionMetadata;
-use crate::planted::{Bug, planted};
+use crate::journal::{BufferedSegment, Journal, SPARED_BYTES};
 use crate::segment::{Segment, SegmentFile};
 
 /// The disk space that the removal of a log's segments may take for side files and for the journal. A smaller log may free nothing, so it
@@ -44,6 +42,11 @@ impl Journaled {
 
     pub(super) fn journal(&self) -> Option<&Arc<Journal>> {
         self.link.as_ref().map(|(journal, _)| journal)
+    }
+
+    /// The log's name in `journal`. A log may have been moved into another log directory while it waited for that one.
+    pub(super) fn name_in(&self, journal: &Journal) -> Option<&Arc<str>> {
+        self.link.as_ref().filter(|(own, _)| std::ptr::eq(&**own, journal)).map(|(_, name)| name)
     }
 
     /// The log leaves its log directory, with an empty buffer. The old journal must not touch the next one.
@@ -88,25 +91,6 @@ impl Journaled {
         }
         journal.buffers().push(name, active.base_offset, &active.log, active.size_bytes, parts);
         Ok(true)
-    }
-
-    /// What a ticket offers to the journal, for as long as `offer` lives.
-    pub(super) fn offer(
-        &self,
-        (active, from, is_new): (&Segment, u64, bool),
-        metadata: PartitionMetadata,
-        offer: &Arc<()>,
-    ) -> Option<Tail> {
-        Some(Tail {
-            log: Arc::clone(&self.link.as_ref()?.1),
-            topic_id: metadata.topic_id,
-            base_offset: active.base_offset,
-            bytes: from + u64::from(planted(Bug::JournalLeavesGap) && from > 0)..active.size_bytes,
-            is_new,
-            file: Arc::clone(&active.log),
-            offer: Arc::downgrade(offer),
-            outcome: None,
-        })
     }
 }
 

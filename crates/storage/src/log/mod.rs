@@ -17,6 +17,7 @@ mod deleted;
 mod durability;
 mod epoch_file;
 mod invariants;
+mod journal_write;
 mod journaled;
 mod moving;
 pub(crate) mod producer_history;
@@ -70,6 +71,7 @@ pub use config::{
 };
 pub use copy::{CopyProgress, LogCopy};
 pub use deleted::Removal;
+pub use journal_write::{JournalTicket, JournalWrite};
 pub use journaled::Acknowledged;
 pub use moving::MoveError;
 pub use read::{

@@ -1,4 +1,4 @@
-//! Syncs a log beside its appends: a ticket is made under the owner's lock, synced without it, and handed back.
+//! Syncs a log's own files beside its appends: a ticket is made under the owner's lock, synced without it, and handed back.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::descriptors::Descriptors;
 use crate::epochs::LeaderEpochs;
 use crate::files::{is_out_of_files, is_passing};
 use crate::index::Indexes;
-use crate::journal::{DiskWatch, Journal, Tail, WrittenBack};
+use crate::journal::{DiskWatch, Journal, WrittenBack};
 use crate::meta::PartitionMetadata;
 use crate::pacing::IoClass;
 use crate::planted::{Bug, planted};
@@ -38,8 +38,6 @@ pub struct SyncTicket {
     /// The active segment's indexes, if they have enough unwritten entries.
     indexes: Option<Indexes>,
     journal: Option<Arc<Journal>>,
-    /// What the journal may take in place of this sync.
-    tail: Option<Tail>,
     /// The first segment of a log whose directory has yet to be made.
     without_directory: Option<Arc<SegmentFile>>,
     /// What the sync has left undone, or why it failed.
@@ -73,9 +71,6 @@ impl SyncTicket {
         let is_made = self.without_directory.as_ref().is_none_or(|file| file.is_made());
         if let Some(indexes) = self.indexes.as_ref().filter(|_| is_made) {
             indexes.flush()?;
-        }
-        if let Some(outcome) = self.tail.as_ref().and_then(|tail| tail.outcome.clone()) {
-            return outcome.map(|()| missed).map_err(io::Error::other);
         }
         let write = |file| self.write_buffer(file);
         match self.without_directory.as_deref().map_or(Ok(()), write) {
@@ -152,7 +147,7 @@ impl SyncTicket {
         class: IoClass,
         watch: DiskWatch<'_>,
     ) -> WrittenBack {
-        let is_due = |ticket: &Self| ticket.belongs_to(journal) && !ticket.is_journaled();
+        let is_due = |ticket: &Self| ticket.belongs_to(journal);
         let logs = tickets.iter().filter(|ticket| is_due(ticket)).map(|ticket| {
             let _watched = watch();
             match ticket.unsynced.data.as_deref().map_or(Ok(()), |file| ticket.write_buffer(file)) {
@@ -183,26 +178,10 @@ impl SyncTicket {
         }
     }
 
-    /// Makes the tails of these tickets durable, by one write and one sync of the journal; blocks. Returns how many it has taken. The
-    /// caller runs [`SyncTicket::sync`] of each afterwards, which does what is left, and reports a failure.
-    pub fn write_to_journal(tickets: &mut [Self], journal: &Journal) -> usize {
-        let own = tickets.iter_mut().filter(|ticket| ticket.belongs_to(journal));
-        journal.write(
-            own.filter_map(|ticket| ticket.tail.as_mut().filter(|tail| tail.outcome.is_none())).collect(),
-        );
-        tickets.iter().filter(|ticket| ticket.is_journaled()).count()
-    }
-
     /// The journal of the log's directory.
     #[must_use]
     pub fn journal(&self) -> Option<&Arc<Journal>> {
         self.journal.as_ref()
-    }
-
-    /// The bytes that an entry would have, if one can stand for this sync.
-    #[must_use]
-    pub fn tail_bytes(&self) -> Option<u64> {
-        self.tail.as_ref().map(|tail| tail.bytes.end - tail.bytes.start)
     }
 
     /// Whether it syncs nothing but small batches of the active segment: then its time shows what a sync costs.
@@ -210,12 +189,6 @@ impl SyncTicket {
     pub fn is_plain(&self) -> bool {
         let Unsynced { data, tail_from, dir, .. } = &self.unsynced;
         data.is_some() && tail_from.is_some() && !dir && self.epochs.is_none()
-    }
-
-    /// Whether the journal has taken it, so that [`SyncTicket::sync`] does not wait for the disk.
-    #[must_use]
-    pub fn is_journaled(&self) -> bool {
-        self.tail.as_ref().is_some_and(|tail| tail.outcome.is_some())
     }
 
     /// The log is durable up to here (exclusive) once the sync succeeds.
@@ -226,13 +199,10 @@ impl SyncTicket {
 }
 
 impl Log {
-    /// Begins a sync of everything that is not on disk. There may be only one ticket: hand it back before the next.
+    /// Begins a sync of everything that is not on disk. No other ticket of the log may be outstanding.
     pub fn sync_begin(&mut self) -> SyncTicket {
         self.store.assert_ends(&self.snapshots);
-        let offer = Arc::new(());
-        let tail =
-            self.short_tail().and_then(|tail| self.store.journaled.offer(tail, self.store.metadata?, &offer));
-        let unsynced = self.store.durability.begin_ticket(offer);
+        let unsynced = self.store.durability.begin_ticket();
         let active = self.store.segments.back();
         let indexes = active.map(|active| &active.indexes).filter(|indexes| indexes.offsets.wants_flush());
         SyncTicket {
@@ -252,7 +222,6 @@ impl Log {
             shared_files: Arc::clone(&self.store.shared_files),
             indexes: indexes.cloned(),
             journal: self.store.journaled.journal().cloned(),
-            tail,
             without_directory: active.map(|active| &active.log).filter(|file| !file.is_made()).cloned(),
             done: None,
         }
@@ -266,7 +235,6 @@ impl Log {
     /// ticket does the rest.
     pub fn sync_end(&mut self, ticket: SyncTicket) -> Result<Offset, LogError> {
         let is_truncated = ticket.truncations != self.store.truncations && !planted(Bug::SyncCoversCut);
-        let is_journaled = ticket.is_journaled();
         let mut done = ticket.done.unwrap_or_else(|| Err("it was not run".into()));
         // A truncation syncs all data.
         if let (Ok(Missed { data: Some(_), .. }), Some(file), false) =
@@ -282,7 +250,7 @@ impl Log {
         }
         self.store.durability.release(&ticket.unsynced);
         let missed = done.map_err(|why| self.store.fence("sync failed", &io::Error::other(why)))?;
-        self.store.durability.note_synced(&ticket.unsynced, is_journaled, &missed);
+        self.store.durability.note_synced(&ticket.unsynced, &missed);
         // After a truncation these epochs are out of date, and the truncation has written its own.
         if let Some(epochs) = ticket.epochs.filter(|_| !is_truncated) {
             self.epochs.note_synced(epochs, missed.epochs);

@@ -1,8 +1,11 @@
-//! Decides how many bytes of bulk I/O may be in flight, from the measured latency.
+//! Decides how many bytes of bulk I/O and how many urgent frames may be in flight, from the measured latency.
 //!
 //! The target is the latency of the unloaded device plus [`DELAY`]. After each round of pieces, the bound
 //! shrinks in proportion if they took longer, and grows a little if they were faster although they used much of
 //! it. It grows slowly, since a volume that has been idle is much faster than its limit for a moment.
+//!
+//! Urgent frames overlap so that a record need not wait for the frame before it. That helps only while the device serves them in parallel,
+//! so their number falls when they become slower than a write that is alone.
 
 use std::time::Duration;
 
@@ -20,6 +23,11 @@ const PIECE_BYTES_MIN: u64 = 128 << 10;
 pub(super) const PIECE_BYTES_MAX: u64 = 8 << 20;
 /// The bound has room for about this many pieces, so that the device is not idle between two of them.
 const PIECES: u64 = 2;
+/// With this many frames in flight, a record waits on average for a sixteenth of a sync before its own begins.
+pub const FRAMES_MAX: usize = 8;
+/// Frames overlap only as far as they stay this far apart: default cloud volumes have 3,000 IOPS, and on a faster device another frame costs
+/// more CPU time than it saves.
+const FRAME_INTERVAL: Duration = Duration::from_micros(400);
 
 #[derive(Debug)]
 pub(super) struct Bound {
@@ -27,6 +35,8 @@ pub(super) struct Bound {
     bytes: u64,
     /// The latency of an urgent write on the unloaded device.
     base: Option<Duration>,
+    /// How many urgent frames the device serves in parallel.
+    frames: f64,
     tight_until: Duration,
     round: Measurements,
     /// Whether the pieces of the last round have queued in the device.
@@ -48,6 +58,7 @@ impl Default for Bound {
         Self {
             bytes: 1 << 20,
             base: None,
+            frames: 1.0,
             tight_until: Duration::ZERO,
             round: Measurements::default(),
             is_queueing: false,
@@ -66,6 +77,10 @@ impl Bound {
 
     pub(super) fn is_contended(&self, now: Duration) -> bool {
         self.factor(now) == 1 && self.piece_bytes(now) < PIECE_BYTES_MAX
+    }
+
+    pub(super) fn frames_max(&self) -> usize {
+        self.frames.min(self.base.unwrap_or_default().div_duration_f64(FRAME_INTERVAL)).max(1.0) as usize
     }
 
     pub(super) fn is_queueing(&self) -> bool {
@@ -89,11 +104,15 @@ impl Bound {
 
     /// Notes an urgent write. Only one that `was_alone` on the device changes the base latency; otherwise the
     /// target would follow the delay that it causes. The base falls gradually, too, since a sync returns at once if
-    /// another one has done its work.
-    pub(super) fn note_urgent(&mut self, took: Duration, was_alone: bool, now: Duration) {
+    /// another one has done its work. A frame that `overlapped` with earlier ones can only lower it.
+    pub(super) fn note_urgent(&mut self, took: Duration, was_alone: bool, overlapped: bool, now: Duration) {
         let base = self.base.unwrap_or(DELAY.min(took));
+        // The number is stable if a fifth of the writes is slow.
+        let change = if took > base + base / 2 { -0.25 } else { 0.0625 };
+        self.frames = (self.frames + change).clamp(1.0, FRAMES_MAX as f64);
         self.base = Some(match took.checked_sub(base) {
             _ if !was_alone => base,
+            Some(_) if overlapped => base,
             Some(excess) => base + excess.min(base + DELAY) / 8,
             None => base - (base - took) / 4,
         });

@@ -4,10 +4,14 @@
 const SLOW_PIECE_BYTES_MAX: u64 = 1 << 20;
 
 /// The state of a device at one moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeviceState {
     /// The size in which bulk work is to be cut.
     pub piece_bytes: u64,
+    /// How many bytes the running syncs need together to keep the device busy.
+    pub window_bytes: u64,
+    /// How many urgent frames may be in flight.
+    pub frames_max: usize,
     /// Whether there are urgent writes that large pieces would delay.
     pub is_contended: bool,
     /// Whether the device has been the limit for most of the last second.
@@ -27,12 +31,5 @@ impl DeviceState {
     #[must_use]
     pub fn avoids_bursts(self) -> bool {
         self.is_contended && self.piece_bytes <= SLOW_PIECE_BYTES_MAX && !self.has_slow_syncs
-    }
-
-    /// Whether the device is limited by bytes rather than by syncs, so that a deep backlog should bypass the
-    /// journal.
-    #[must_use]
-    pub fn lacks_bandwidth(self) -> bool {
-        self.avoids_bursts() || self.is_saturated && !self.has_slow_syncs
     }
 }

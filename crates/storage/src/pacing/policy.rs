@@ -96,6 +96,7 @@ impl Policy {
         self.meter.note_wait(class, self.now - arrived);
         self.in_flight.insert(ticket, self.now);
         self.in_flight_bytes += ticket.cost();
+        debug_assert_eq!(self.in_flight_bytes, self.in_flight.keys().map(|it| it.cost()).sum::<u64>());
         Some(ticket)
     }
 
@@ -154,9 +155,13 @@ impl Policy {
         self.meter.note_bytes(class, size_bytes);
     }
 
-    pub(super) fn note_urgent(&mut self, size_bytes: u64, took: Duration) {
+    pub(super) fn note_urgent(&mut self, size_bytes: u64, took: Duration, overlapped: bool) {
         self.meter.note_urgent(size_bytes);
-        self.bound.note_urgent(took, self.busy_at + took <= self.now, self.now);
+        self.bound.note_urgent(took, self.busy_at + took <= self.now, overlapped, self.now);
+    }
+
+    pub(super) fn frames_max(&self) -> usize {
+        self.bound.frames_max()
     }
 
     pub(super) fn set_write_back_pressure(&mut self, pressure: f64) {

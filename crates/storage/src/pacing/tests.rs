@@ -59,7 +59,7 @@ impl Model {
             if let Some(ticket) = ticket {
                 self.policy.end(ticket, Some(ticket.size_bytes));
             } else {
-                self.policy.note_urgent(4096, now - began);
+                self.policy.note_urgent(4096, now - began, false);
                 delays.push(now - began - self.latency);
             }
         }
@@ -130,7 +130,7 @@ fn a_thread_gets_its_permit_after_the_one_before_and_only_used_permits_count() {
     let pacer = Pacer::measured();
     let (first, second) = (pacer.acquire(IoClass::Writes, 1 << 30), pacer.reserve(IoClass::Writes, 7));
     let waiting = thread::spawn(|| drop(second.wait()));
-    first.cancel();
+    first.end_with(0);
     waiting.join().unwrap();
     assert_eq!(pacer.usage().classes[0].bytes, 7);
 }
@@ -138,7 +138,7 @@ fn a_thread_gets_its_permit_after_the_one_before_and_only_used_permits_count() {
 #[test]
 fn write_back_forms_no_queue_while_the_journal_has_much_room() {
     let mut policy = Policy::default();
-    policy.note_urgent(4096, MS);
+    policy.note_urgent(4096, MS, false);
     let [first, second] = [(); 2].map(|()| policy.enqueue(IoClass::WriteBack, 128 << 10));
     assert_eq!([policy.admit_next(), policy.admit_next()], [Some(first), None]);
     policy.set_write_back_pressure(0.5);
@@ -185,7 +185,7 @@ fn a_single_urgent_write_tightens_the_bound_only_briefly() {
     for (writes, tight_ms) in [(1, 1000), (100, 10_000)] {
         let began = 100_000 * MS * writes;
         policy.advance(began);
-        (0..writes).for_each(|_| policy.note_urgent(4096, MS));
+        (0..writes).for_each(|_| policy.note_urgent(4096, MS, false));
         policy.advance(began + (tight_ms - 1) * MS);
         assert!(policy.is_contended());
         policy.advance(began + tight_ms * MS);
@@ -197,7 +197,7 @@ fn a_single_urgent_write_tightens_the_bound_only_briefly() {
 fn a_sync_that_returns_at_once_does_not_starve_a_device_with_a_high_latency() {
     let mut model = Model::new(10 * MS, 200.0);
     model.run(5, &[IoClass::Writes], true);
-    model.policy.note_urgent(4096, Duration::ZERO);
+    model.policy.note_urgent(4096, Duration::ZERO, false);
     let (_, percents) = model.run(5, &[IoClass::Writes], true);
     assert!(percents[0] >= 90, "{percents:?}");
 }
@@ -214,4 +214,19 @@ fn the_window_of_flushes_follows_the_bandwidth_and_the_latency() {
     assert!((512 << 10..2 << 20).contains(&small), "{small}");
     assert!(window_bytes(MS, 500.0) > 3 * small);
     assert!(window_bytes(10 * MS, 125.0) > 3 * small);
+}
+
+#[test]
+fn frames_overlap_only_on_a_device_that_is_slow_enough_and_serves_them_in_parallel() {
+    let frames_max = |latency: Duration, parallel: usize| {
+        let mut policy = Policy::default();
+        for step in 1..500 {
+            policy.advance(step * 100 * MS);
+            let frames = policy.frames_max();
+            policy.note_urgent(4096, latency * frames.div_ceil(parallel) as u32, frames > 1);
+        }
+        policy.frames_max()
+    };
+    assert_eq!([MS / 10, 2 * MS, 10 * MS].map(|latency| frames_max(latency, 32)), [1, 5, FRAMES_MAX]);
+    assert!(frames_max(10 * MS, 1) <= 2);
 }

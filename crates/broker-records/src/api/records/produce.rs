@@ -11,10 +11,10 @@
 //!    leaves the runtime's worker (`disks/slow.rs`). It also waits while the partition outruns the disk.
 //! 3. At the end of the request, `SyncBatch` wakes the followers and hands all its partitions to the
 //!    directory's `partition::commit`. That has no threads: it decides by measured cost whether a group
-//!    shares a sync of `storage::journal`, and `disks/syncs.rs` or the simulation runs the `Flush`, which
-//!    syncs without the partitions' locks and then moves their high watermarks. The group commit also decides
+//!    shares a frame of `storage::journal`, and `disks/syncs.rs` or the simulation runs the `Job`, which
+//!    syncs without the partitions' locks and then moves their high watermarks. The committer also decides
 //!    when write buffers go to their segments, and when a file of the journal is recycled. The journal is
-//!    replayed before any log is recovered. A producer that waits for each response may have the `Flush` run
+//!    replayed before any log is recovered. A producer that waits for each response may have the `Job` run
 //!    on its connection's thread (`SyncBatch::sync_here`).
 //! 4. `ProduceReply::answer` replies immediately (acks=1), or when `Partition::committed` allows it
 //!    (acks=all). After a stall of the process, acks=1 waits until the broker knows that it still leads

@@ -59,7 +59,7 @@ impl Logs {
         count > 0
     }
 
-    /// Syncs and closes all logs, and marks their directories as clean. The flusher must have stopped.
+    /// Syncs and closes all logs, and marks their directories as clean. The committers must have stopped.
     pub fn close(&self, partitions: &[Arc<Partition>], broker_epoch: i64) {
         let _upkeep = lock(&self.upkeep);
         // The old logs of moved replicas are not closed.

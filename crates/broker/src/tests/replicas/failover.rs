@@ -70,11 +70,11 @@ async fn a_directory_whose_disk_hangs_is_offline() {
     assert_eq!(produce(&client, "t", batch_of(&["a".into()], PRODUCER, 0, 0), -1).await.0, ErrorCode::None);
     let observer = cluster.nodes[&1].state.partitions.observer.clone();
     let began = Instant::now();
-    observer.flush_begins(cluster.partition(1, "t").unwrap().key());
+    let flush = observer.flush_begins(cluster.partition(1, "t").unwrap().key());
     assert_eq!(observer.fence_hung(Duration::from_secs(60), began), None, "it may still come back");
-    observer.sync_begins(cluster.partition(1, "t").unwrap().key(), 1 << 40);
+    observer.sync_begins(flush, 1 << 40);
     assert_eq!(observer.fence_hung(Duration::ZERO, began), None, "so much takes its time");
-    observer.sync_begins(cluster.partition(1, "t").unwrap().key(), 0);
+    observer.sync_begins(flush, 0);
     assert_eq!(observer.logs.offline().count(), 0);
     assert!(
         observer.fence_hung(Duration::ZERO, began).is_some_and(|why| why.contains("t-0 has not finished"))

@@ -95,7 +95,13 @@ fn a_file_is_used_again_and_its_stale_frames_are_not_replayed() {
     assert!(!files.history()[operations..].contains(&Operation::Create));
     assert_eq!(end_after_power_loss(&files), 3);
     (0..2).for_each(|_| journal.retire().unwrap());
-    assert!(!exists(&files.list(Path::new("/data")).unwrap()), "an idle journal takes no room");
+    assert!(exists(&files.list(Path::new("/data")).unwrap()), "the next write does not wait for a new file");
+    files.set_available_bytes(0);
+    journal.retire().unwrap();
+    assert!(
+        !exists(&files.list(Path::new("/data")).unwrap()),
+        "an idle journal takes no room on a full disk"
+    );
 }
 
 #[test]
@@ -224,8 +230,7 @@ fn a_start_does_not_wait_for_very_many_new_directories() {
     let mut logs: Vec<_> =
         (1..).take(replay::DEFERRED_LOGS_MIN).map(|index| open_partition(&directory, index)).collect();
     logs.iter_mut().for_each(append);
-    let mut tickets: Vec<_> = logs.iter_mut().map(Log::sync_begin).collect();
-    SyncTicket::write_to_journal(&mut tickets, directory.journal());
+    write_all(directory.journal(), &mut logs);
     let files = after_kill(&files);
     let directory = open(&files).unwrap();
     let mut log = open_partition(&directory, 7);

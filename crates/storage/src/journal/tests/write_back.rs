@@ -1,4 +1,5 @@
 use super::*;
+use crate::files::is_passing;
 use crate::pacing::{IoClass, Pacer};
 
 /// A log with ten batches in the journal and in its segment.

@@ -1,6 +1,7 @@
 //! A seeded life of a process with a log directory, several logs and a journal, and what a crash may leave at each of its moments.
 
 mod expected;
+mod syncs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,10 +15,10 @@ use ottla_storage::directory::{CheckpointOffsets, Identity, LogDirectory, RESERV
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation};
 use ottla_storage::journal::JournalLimits;
-use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage, SyncTicket};
+use ottla_storage::log::{Acknowledged, Log, LogConfig, LogError, OnDamage};
 use ottla_storage::meta::{PARTITION_METADATA_FILE, PartitionMetadata};
 use ottla_storage::names::TopicPartition;
-use ottla_storage::pacing::{IoClass, Pacer};
+use ottla_storage::pacing::Pacer;
 
 use crate::compaction_run::{DATA, Random, START_MS, clean, options};
 pub use expected::Expected;
@@ -89,21 +90,10 @@ pub struct Process {
     random: Random,
     limits: JournalLimits,
     favorites: Vec<Action>,
-    /// The group that is being synced, and the log of each ticket.
-    tickets: Vec<SyncTicket>,
-    owners: Vec<usize>,
-    stage: Stage,
+    syncs: Vec<syncs::Running>,
     is_full: bool,
     /// How often each kind of step has had an effect.
     seen: BTreeMap<&'static str, usize>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Idle,
-    Begun,
-    Written,
-    Synced,
 }
 
 impl Process {
@@ -146,9 +136,7 @@ impl Process {
             random,
             limits,
             favorites,
-            tickets: Vec::new(),
-            owners: Vec::new(),
-            stage: Stage::Idle,
+            syncs: Vec::new(),
             is_full: false,
             seen: BTreeMap::new(),
         };
@@ -322,53 +310,6 @@ impl Process {
         "append"
     }
 
-    fn advance_sync(&mut self) -> &'static str {
-        let (stage, what) = match self.stage {
-            Stage::Idle => {
-                let skipped = self.random.below(3 * LOGS as u64) as usize;
-                let wants = |index: &usize| *index != skipped && self.logs[*index].log.wants_sync();
-                self.owners = (0..LOGS).filter(wants).collect();
-                self.tickets = self.owners.iter().map(|index| self.logs[*index].log.sync_begin()).collect();
-                (Stage::Begun, "begin syncs")
-            }
-            Stage::Begun => {
-                let taken = SyncTicket::write_to_journal(&mut self.tickets, self.directory.journal());
-                let journal = self.directory.journal();
-                if journal.pacer().device().avoids_bursts() {
-                    SyncTicket::write_back(&mut self.tickets, journal, IoClass::Writes, &|| Box::new(()));
-                }
-                self.count("journaled", taken);
-                self.count("direct", self.tickets.len() - taken);
-                self.count("groups", usize::from(taken > 1));
-                self.count("two files", usize::from(journal_files(&self.files).len() == 2));
-                (Stage::Written, "write the journal")
-            }
-            Stage::Written => {
-                // The tickets keep the results.
-                self.tickets.iter_mut().for_each(|ticket| drop(ticket.sync()));
-                (Stage::Synced, "sync")
-            }
-            Stage::Synced => {
-                for (index, ticket) in self.owners.drain(..).zip(self.tickets.drain(..)) {
-                    if let Err(error) = self.logs[index].log.sync_end(ticket)
-                        && !error.is_no_space()
-                    {
-                        self.directory.fence(&error.to_string());
-                    }
-                }
-                (Stage::Idle, "end syncs")
-            }
-        };
-        self.stage = stage;
-        what
-    }
-
-    fn finish_sync(&mut self) {
-        while self.stage != Stage::Idle {
-            self.advance_sync();
-        }
-    }
-
     fn retire(&mut self) -> &'static str {
         let before = journal_files(&self.files);
         self.has_worked(self.directory.journal().retire());
@@ -464,7 +405,7 @@ impl Process {
 
     /// Deletes a topic, or sets it aside, and makes another of its name.
     fn make_anew(&mut self, index: usize) -> &'static str {
-        if self.owners.contains(&index) {
+        if self.is_syncing(index) {
             return "no deletion during a sync";
         }
         self.release_reserve();
@@ -495,17 +436,12 @@ impl Process {
         if is_of_a_group {
             (0..LOGS).for_each(|index| _ = self.append(index));
             fail(&self.files, Operation::Sync, "", io::ErrorKind::Other);
-            self.advance_sync();
-            self.advance_sync();
-            let journaled = self.owners.iter().zip(&self.tickets).filter(|(_, ticket)| ticket.is_journaled());
-            let durable: Vec<_> =
-                journaled.map(|(at, _)| (*at, self.logs[*at].log.durable_offset())).collect();
-            if !durable.is_empty() {
-                self.count("failed sync of the journal", 1);
-                self.files.heal();
-            }
+            self.begin_syncs();
+            let durable: Vec<_> = self.logs.iter().map(|tracked| tracked.log.durable_offset()).collect();
+            let frames = self.count_frames();
+            self.count("failed sync of the journal", frames);
             self.finish_sync();
-            assert!(durable.iter().all(|(at, durable)| self.logs[*at].log.durable_offset() == *durable));
+            assert!(self.logs.iter().map(|tracked| tracked.log.durable_offset()).eq(durable));
         } else {
             fail(&self.files, Operation::Sync, suffix, io::ErrorKind::Other);
             if self.directory.journal().retire().is_ok() {
@@ -565,6 +501,9 @@ impl Life {
             .for_each(|(expected, log)| expected.topic_ids.push(log.topic_id));
         let mut life = Self { files, steps: vec![start], seen: BTreeMap::new() };
         process.directory.journal().set_limits(process.limits);
+        if !seed.is_multiple_of(5) {
+            process.directory.journal().allow_overlapping_frames();
+        }
         // The directory may have no checksums at first, for example for lack of room.
         let checksums_at = if process.random.below(4) == 0 { steps / 4 } else { 0 };
         for number in 0..steps {

@@ -9,7 +9,7 @@ use ottla_cluster::image::{MetadataDelta, MetadataRecord};
 use ottla_cluster::replica::Leadership;
 use ottla_partition::TopicSettings;
 use ottla_partition::append::Acks;
-use ottla_partition::commit::{GroupCommit, Work};
+use ottla_partition::commit::Committer;
 use ottla_partition::partition::OpenLog as _;
 use ottla_protocol::generated::records::{PartitionRecord, TopicRecord};
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
@@ -18,7 +18,6 @@ use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::RESERVE_FILE;
 use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{Fault, FaultyFiles, Operation, Survival};
-use ottla_storage::flusher::Flushable;
 use ottla_storage::journal::JournalLimits;
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::producers::SequenceCheck;
@@ -138,18 +137,11 @@ impl Run {
     }
 
     fn flush_together(&self, partitions: &[Arc<Partition>], place: usize) {
-        let commit = GroupCommit::new(self.logs.directories[place].directory.journal().clone());
-        let mut due = Vec::new();
-        let schedule = &mut |work| due.push(work);
-        commit.request(partitions, schedule);
-        if let Some(mut flush) = commit.begin_group(0, schedule) {
-            flush.sync();
-            commit.end_group(0, flush, schedule);
-        }
-        for work in due {
-            if let Work::Alone(partition) = work {
-                partition.flush();
-            }
+        let committer = Committer::new(self.logs.directories[place].directory.journal().clone());
+        assert!(committer.request(partitions));
+        while let Some((mut job, _)) = committer.next() {
+            job.sync(&committer);
+            committer.end(job).unwrap();
         }
     }
 

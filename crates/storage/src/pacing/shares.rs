@@ -8,44 +8,57 @@ use std::hash::Hash;
 
 use ottla_protocol::ids::Uuid;
 
-use crate::PartitionKey;
-
 /// Light topics together have less than one in this many bytes, and so do light partitions.
 const LIGHT_PART: u64 = 8;
 /// All counts are halved when their sum exceeds this.
 const REMEMBERED_BYTES: u64 = 32 << 20;
-/// The threshold is computed again when one in this many bytes is new.
+/// The threshold is recomputed once new bytes exceed this fraction of the total.
 const UPDATE_PART: u64 = 8;
 
+/// Whether a writer is among those that cause a backlog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriterClass {
+    /// It is not, or there is no backlog. It goes first, and has room in the journal that heavy writers cannot take.
+    Light,
+    /// Its syncs wait for the pacer.
+    Heavy,
+}
+
+/// The id of a topic, and the index of a partition.
+pub type Writer = (Uuid, i32);
+
+/// The bytes that each writer of a device has appended during recent backlogs.
 #[derive(Debug, Default)]
-pub(super) struct Shares {
+pub struct Shares {
     topics: Counts<Uuid>,
-    partitions: Counts<(Uuid, i32)>,
+    partitions: Counts<Writer>,
 }
 
 impl Shares {
     /// Counts what a request has appended to each partition.
-    pub(super) fn add<'a>(&mut self, appended: impl Iterator<Item = (&'a PartitionKey, u64)>) {
-        for (key, size_bytes) in appended {
-            self.topics.add(key.topic_id, size_bytes);
-            self.partitions.add((key.topic_id, key.index), size_bytes);
+    pub fn add(&mut self, appended: impl Iterator<Item = (Writer, u64)>) {
+        for (writer, size_bytes) in appended {
+            self.topics.add(writer.0, size_bytes);
+            self.partitions.add(writer, size_bytes);
         }
         self.topics.update_if_due();
         self.partitions.update_if_due();
     }
 
     /// A flood may be spread over many partitions or over many topics, so a small share of either kind suffices.
-    pub(super) fn is_light(&self, key: &PartitionKey) -> bool {
-        self.topics.is_light(&key.topic_id) || self.partitions.is_light(&(key.topic_id, key.index))
+    #[must_use]
+    pub fn is_light(&self, writer: Writer) -> bool {
+        self.topics.is_light(&writer.0) || self.partitions.is_light(&writer)
     }
 
-    pub(super) fn decay(&mut self) {
+    /// To be called every few seconds.
+    pub fn decay(&mut self) {
         self.topics.halve();
         self.partitions.halve();
     }
 }
 
-/// Has at most one entry for each partition of the log directory that was written to recently.
+/// Has at most one entry for each partition of the device that was written to recently.
 #[derive(Debug, Default)]
 struct Counts<K> {
     bytes: HashMap<K, u64>,
@@ -100,15 +113,15 @@ mod tests {
 
     /// Takes the number of topics, their partitions and the bytes of each, for each kind of writer.
     fn are_light(shares: &mut Shares, writers: [(u8, i32, u64); 2]) -> [bool; 2] {
-        let key = |id, index| PartitionKey { topic: "t".into(), topic_id: Uuid([id; 16]), index };
+        let key = |id, index| (Uuid([id; 16]), index);
         let mut request = Vec::new();
         for (first, (topics, partitions, size_bytes)) in [0, 100].into_iter().zip(writers) {
             for id in first..first + topics {
                 request.extend((0..partitions).map(|index| (key(id, index), size_bytes)));
             }
         }
-        (0..100).for_each(|_| shares.add(request.iter().map(|(key, size_bytes)| (key, *size_bytes))));
-        [0, 100].map(|id| shares.is_light(&key(id, 0)))
+        (0..100).for_each(|_| shares.add(request.iter().copied()));
+        [0, 100].map(|id| shares.is_light(key(id, 0)))
     }
 
     #[test]
