@@ -9,6 +9,9 @@ use serde_json::value::RawValue;
 
 use crate::{Error, limits};
 
+/// Up to this many keys, comparing each with the others is faster than hashing them.
+const COMPARED_KEYS_MAX: usize = 32;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Json {
     Null,
@@ -30,18 +33,13 @@ impl Json {
         Ok(match text.as_bytes().first() {
             Some(b'{') => {
                 let depth = limits::deeper(depth)?;
-                let (mut members, mut places) = (Vec::<(String, Self)>::new(), HashMap::new());
-                for (key, raw) in
-                    serde_json::Deserializer::from_str(text).deserialize_map(Members).map_err(invalid)?
-                {
-                    let value = Self::from_raw(raw, depth)?;
-                    let place = *places.entry(key.clone()).or_insert(members.len());
-                    match members.get_mut(place) {
-                        Some(member) => member.1 = value,
-                        None => members.push((key, value)),
-                    }
+                let given =
+                    serde_json::Deserializer::from_str(text).deserialize_map(Members).map_err(invalid)?;
+                let mut members = Vec::with_capacity(given.len());
+                for (key, raw) in given {
+                    members.push((key, Self::from_raw(raw, depth)?));
                 }
-                Self::Object(members)
+                Self::Object(merge_repeated(members))
             }
             Some(b'[') => {
                 let depth = limits::deeper(depth)?;
@@ -67,6 +65,22 @@ impl Json {
     pub(crate) fn as_str(&self) -> Option<&str> {
         if let Self::String(text) = self { Some(text) } else { None }
     }
+}
+
+fn merge_repeated(given: Vec<(String, Json)>) -> Vec<(String, Json)> {
+    let is_first = |index: usize| given[..index].iter().all(|(key, _)| *key != given[index].0);
+    if given.len() <= COMPARED_KEYS_MAX && (1..given.len()).all(is_first) {
+        return given;
+    }
+    let (mut members, mut places) = (Vec::<(String, Json)>::new(), HashMap::with_capacity(given.len()));
+    for (key, value) in given {
+        let place = *places.entry(key.clone()).or_insert(members.len());
+        match members.get_mut(place) {
+            Some(member) => member.1 = value,
+            None => members.push((key, value)),
+        }
+    }
+    members
 }
 
 /// Without any space.
@@ -101,19 +115,22 @@ pub(crate) struct Quoted<'a>(pub(crate) &'a str);
 impl fmt::Display for Quoted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_char('"')?;
-        for character in self.0.chars() {
-            match character {
-                '"' => f.write_str("\\\"")?,
-                '\\' => f.write_str("\\\\")?,
-                '\u{8}' => f.write_str("\\b")?,
-                '\u{c}' => f.write_str("\\f")?,
-                '\n' => f.write_str("\\n")?,
-                '\r' => f.write_str("\\r")?,
-                '\t' => f.write_str("\\t")?,
-                ..' ' => write!(f, "\\u{:04X}", u32::from(character))?,
-                _ => f.write_char(character)?,
+        let mut rest = self.0;
+        while let Some(at) = rest.bytes().position(|byte| matches!(byte, ..b' ' | b'"' | b'\\')) {
+            f.write_str(&rest[..at])?;
+            match rest.as_bytes()[at] {
+                b'"' => f.write_str("\\\"")?,
+                b'\\' => f.write_str("\\\\")?,
+                0x08 => f.write_str("\\b")?,
+                0x0c => f.write_str("\\f")?,
+                b'\n' => f.write_str("\\n")?,
+                b'\r' => f.write_str("\\r")?,
+                b'\t' => f.write_str("\\t")?,
+                control => write!(f, "\\u{control:04X}")?,
             }
+            rest = &rest[at + 1..];
         }
+        f.write_str(rest)?;
         f.write_char('"')
     }
 }
@@ -153,6 +170,8 @@ mod tests {
     #[test]
     fn a_repeated_key_has_its_first_place_and_its_last_value() {
         assert_eq!(reprinted(r#"{"a":1,"b":2,"\u0061":3}"#), r#"{"a":3,"b":2}"#);
+        let others: String = (0..COMPARED_KEYS_MAX).map(|key| format!(r#","{key}":0"#)).collect();
+        assert_eq!(reprinted(&format!(r#"{{"a":1{others},"a":3}}"#)), format!(r#"{{"a":3{others}}}"#));
     }
 
     #[test]

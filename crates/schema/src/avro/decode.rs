@@ -25,7 +25,7 @@ pub(super) fn read<const PRINTS: bool>(schema: &Schema, body: &[u8]) -> Result<S
         nodes: &schema.nodes,
         input: Input(body),
         empty_values_left: EMPTY_VALUES + EMPTY_VALUES_PER_BYTE * body.len(),
-        json: String::new(),
+        json: String::with_capacity(if PRINTS { (2 * body.len()).min(JSON_BYTES_MAX) } else { 0 }),
         json_bytes_max: (limits::SCHEMA_BYTES + JSON_BYTES_PER_BYTE * body.len()).min(JSON_BYTES_MAX),
         branches_seen: 0,
     };

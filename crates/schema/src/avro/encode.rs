@@ -168,8 +168,13 @@ impl<'a> Writer<'a> {
     fn record(&mut self, fields: &[Field], members: &[(String, Json)], place: Place) -> Result<(), Fault> {
         let names = members.iter().map(|(key, _)| key).chain(fields.iter().map(|field| &field.name));
         self.spend(names.map(|name| steps_for(name.len())).sum())?;
-        let given: HashMap<_, _> = members.iter().map(|(key, value)| (key, value)).collect();
-        let values: Vec<_> = fields.iter().map(|field| given.get(&field.name)).collect();
+        let is_in_order = members.iter().map(|(key, _)| key).eq(fields.iter().map(|field| &field.name));
+        let values: Vec<_> = if is_in_order {
+            members.iter().map(|(_, value)| Some(value)).collect()
+        } else {
+            let given: HashMap<_, _> = members.iter().map(|(key, value)| (key, value)).collect();
+            fields.iter().map(|field| given.get(&field.name).copied()).collect()
+        };
         if !place.is_default && values.iter().flatten().count() < members.len() {
             let known: HashSet<_> = fields.iter().map(|field| &field.name).collect();
             if let Some((key, _)) = members.iter().find(|(key, _)| !known.contains(key)) {
