@@ -122,13 +122,7 @@ impl ShareConsumer {
     /// The first failure of an acknowledgement since the last commit, after which records may be delivered again:
     /// `InvalidRecordState` when a lock had expired, others when a connection or a leader was lost. The member goes on.
     pub async fn commit(&self) -> Result<(), Error> {
-        let awaited: Vec<(i32, u64)> = {
-            let state = self.shared.state();
-            let leaders = state.leaders.iter();
-            leaders
-                .map(|(broker, leader)| (*broker, leader.sent + u64::from(!leader.pending.is_empty())))
-                .collect()
-        };
+        let awaited = self.shared.state().flush();
         for (broker, request) in awaited {
             loop {
                 let answered = self.shared.answered.notified();

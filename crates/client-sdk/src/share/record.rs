@@ -14,8 +14,8 @@ use crate::consumer::ConsumerRecord;
 /// A record returned by a [`ShareConsumer`](super::ShareConsumer). It dereferences to a [`ConsumerRecord`].
 ///
 /// No other member gets it until it is acknowledged, from any task, or until its lock expires. Acknowledgements are sent
-/// in the background; [`ShareConsumer::commit`](super::ShareConsumer::commit) waits for them. A record that is dropped
-/// is released.
+/// in the background, after collecting more for up to 5 ms; [`ShareConsumer::commit`](super::ShareConsumer::commit)
+/// sends them immediately and waits for them. A record that is dropped is released.
 #[must_use = "a record that is dropped is delivered again"]
 pub struct ShareRecord {
     acquired: Acquired,

@@ -30,6 +30,8 @@ const RECORD_LIMIT_MODE: i8 = 1;
 const FETCH_RECORDS_DEFAULT: i32 = 500;
 const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;
+/// How long an acknowledgement waits for more. Each request costs the broker a sync, and delays the next fetch.
+const LINGER: Duration = Duration::from_millis(5);
 
 type Partitions = BTreeMap<PartitionId, TopicPartition>;
 
@@ -42,6 +44,10 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32) {
     let (mut failures, mut backoff) = (FailureStreak::default(), Backoff::default());
     let mut fetch_at = Instant::now();
     loop {
+        let send_at = Instant::now() + LINGER;
+        while session.shared.state().may_linger(broker) && timeout_at(send_at, work.notified()).await.is_ok()
+        {
+        }
         // Read first, so that all is sent that was acknowledged before closing, or before asking for more.
         let (is_closing, has_asked) = {
             let state = session.shared.state();
@@ -211,6 +217,7 @@ impl Session {
                 return;
             }
             leader.sent += 1;
+            leader.is_awaited = false;
             std::mem::take(&mut leader.pending)
         };
         if let Some(connection) = self.connection.as_ref().filter(|_| pending.has_renewals())

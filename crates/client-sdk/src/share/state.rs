@@ -40,6 +40,8 @@ pub(super) struct Leader {
     /// Stands for the current share session, with which its locks end. Each of its records has a clone.
     pub session: Arc<()>,
     pub pending: Acknowledgements,
+    /// Whether a commit waits for what is pending.
+    pub is_awaited: bool,
     /// How many requests with acknowledgements were begun, and how many have ended.
     pub sent: u64,
     pub answered: u64,
@@ -89,6 +91,25 @@ impl State {
 
     pub fn wants_records(&self) -> bool {
         self.waker.is_some()
+    }
+
+    /// Whether this broker has pending acknowledgements that may wait for more, since the program waits for nothing.
+    pub fn may_linger(&mut self, broker: i32) -> bool {
+        let is_busy = !self.is_closing && !self.wants_records();
+        let leader = self.leader(broker);
+        is_busy && !leader.is_awaited && !leader.pending.is_empty()
+    }
+
+    /// Has all pending acknowledgements sent now. Returns each broker with the request that includes its last one.
+    pub fn flush(&mut self) -> Vec<(i32, u64)> {
+        let flush = |(broker, leader): (&i32, &mut Leader)| {
+            leader.is_awaited = !leader.pending.is_empty();
+            if leader.is_awaited {
+                leader.work.notify_one();
+            }
+            (*broker, leader.sent + u64::from(leader.is_awaited))
+        };
+        self.leaders.iter_mut().map(flush).collect()
     }
 
     pub fn wake_leaders(&self) {
@@ -164,8 +185,10 @@ impl State {
         let (record, is_locked) = (&acquired.record, self.is_locked(acquired));
         if is_locked {
             let leader = self.leader(acquired.broker);
+            if leader.pending.is_empty() {
+                leader.work.notify_one();
+            }
             leader.pending.add(acquired.partition, record.offset()..=record.offset(), what);
-            leader.work.notify_one();
         } else if what != Acknowledgement::Release {
             let code = match self.has_session(acquired) {
                 true => ErrorCode::InvalidRecordState,
@@ -182,6 +205,28 @@ impl State {
         if self.failure.is_none() {
             tracing::warn!(%error, "cannot acknowledge records: they may be delivered again");
             self.failure = Some(error);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn acknowledgements_linger_until_the_program_commits_asks_for_records_or_closes() {
+        let waits: [fn(&mut State); 3] = [
+            |state| assert_eq!(state.flush(), [(1, 1)]),
+            |state| assert!(state.poll_next(Waker::noop(), 1).is_pending()),
+            |state| state.is_closing = true,
+        ];
+        for wait in waits {
+            let mut state = State::default();
+            assert!(!state.may_linger(1));
+            state.leader(1).pending.add(PartitionId::default(), 0..=0, Acknowledgement::Accept);
+            assert!(state.may_linger(1));
+            wait(&mut state);
+            assert!(!state.may_linger(1));
         }
     }
 }
