@@ -15,6 +15,7 @@ mod retain;
 pub mod rewrite;
 mod sketch;
 mod source;
+mod spares;
 pub mod validate;
 
 pub use batch::{Batch, Batches, Records, TimestampedOffset};

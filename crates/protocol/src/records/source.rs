@@ -2,9 +2,12 @@
 
 use super::compression::{Decoder, Framing};
 use super::header::BatchError;
+use super::spares::{Spare, Spares};
 
 /// Decompressed bytes in memory at a time, unless a record is larger.
 pub(super) const WINDOW_BYTES: usize = 32 << 10;
+
+static WINDOWS: Spares<Vec<u8>> = Spares::new(|window| window.len() == WINDOW_BYTES);
 
 /// An error without the index of the record, which the caller adds.
 #[derive(Debug)]
@@ -148,7 +151,7 @@ impl Source for SliceSource<'_> {
 /// A source that decompresses its bytes on demand. `buffer[start..end]` has been decompressed and not read yet.
 pub(super) struct StreamSource<'a> {
     decoder: Decoder<'a>,
-    buffer: Vec<u8>,
+    buffer: Spare<Vec<u8>>,
     start: usize,
     end: usize,
     position: u64,
@@ -156,7 +159,8 @@ pub(super) struct StreamSource<'a> {
 
 impl<'a> StreamSource<'a> {
     pub fn new(decoder: Decoder<'a>) -> Self {
-        Self { decoder, buffer: vec![0; WINDOW_BYTES], start: 0, end: 0, position: 0 }
+        let buffer = WINDOWS.take_or(|| vec![0; WINDOW_BYTES]);
+        Self { decoder, buffer, start: 0, end: 0, position: 0 }
     }
 
     /// The framing of what has been read.
@@ -195,7 +199,8 @@ impl<'a> StreamSource<'a> {
         }
         if self.end == self.buffer.len() {
             let size = (self.buffer.len() * 2).min(want.max(self.buffer.len()));
-            self.buffer.reserve_exact(size - self.buffer.len());
+            let more_bytes = size - self.buffer.len();
+            self.buffer.reserve_exact(more_bytes);
             self.buffer.resize(size, 0);
         }
         let count = self.decoder.read(&mut self.buffer[self.end..])?;

@@ -9,6 +9,7 @@
 mod gzip;
 mod lz4;
 mod snappy;
+mod zstandard;
 
 use std::io::{self, Read, Write};
 
@@ -19,9 +20,7 @@ use super::header::{BatchError, CompressionType};
 use gzip::GzipReader;
 use lz4::Lz4Reader;
 use snappy::{SnappyReader, SnappyWriter};
-
-/// Frames that need a larger window (log 2 of bytes) are refused. This is zstd's own default, which its highest level needs.
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
+use zstandard::ZstdReader;
 
 /// A codec for writing, with its level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -133,7 +132,7 @@ enum DecoderInner<'a> {
     Gzip(Box<GzipReader<'a>>),
     Snappy(SnappyReader<'a>),
     Lz4(Box<Lz4Reader<'a>>),
-    Zstd(Box<zstd::stream::read::Decoder<'static, &'a [u8]>>),
+    Zstd(ZstdReader<'a>),
 }
 
 impl<'a> Decoder<'a> {
@@ -152,12 +151,7 @@ impl<'a> Decoder<'a> {
                     Lz4Reader::new(input).ok_or_else(|| BatchError::Decompress("no LZ4 frame".into()))?;
                 DecoderInner::Lz4(Box::new(reader))
             }
-            CompressionType::Zstd => {
-                let mut decoder =
-                    zstd::stream::read::Decoder::with_buffer(input).map_err(decompress_error)?;
-                decoder.window_log_max(ZSTD_WINDOW_LOG_MAX).map_err(decompress_error)?;
-                DecoderInner::Zstd(Box::new(decoder))
-            }
+            CompressionType::Zstd => DecoderInner::Zstd(ZstdReader::new(input).map_err(decompress_error)?),
         };
         Ok(Self { inner, limit_bytes, left_bytes: limit_bytes, record_bytes_max: limit.record_bytes_max })
     }

@@ -119,6 +119,16 @@ fn what_java_fails_on_is_refused() {
     }
 }
 
+#[test]
+fn a_zstd_frame_that_is_cut_off_is_refused_and_does_not_affect_the_next_batch() {
+    let (frame, options) = (packed(ZSTD, &records()), ValidateOptions::default());
+    for len in 0..frame.len() {
+        let kind = validate(&sent(ZSTD, &frame[..len]), &options).map_err(|error| error.kind);
+        assert_eq!(kind, Err(ValidateErrorKind::InvalidRecord), "{len}");
+        assert_eq!(validate(&sent(ZSTD, &frame), &options).expect("valid").payload, frame);
+    }
+}
+
 /// Earlier releases stored the first three, and Kafka stores the last.
 #[test]
 fn odd_streams_in_a_log_are_read_and_compacted() {
