@@ -11,7 +11,7 @@ use ottla_integration_tests::work_directory;
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::batches::{IN_FLIGHT, PRODUCERS};
+use crate::batches::{self, IN_FLIGHT, PRODUCERS};
 use crate::bulk::{self, TURN_BYTES};
 use crate::{mb_s, median_ms};
 
@@ -109,6 +109,25 @@ pub fn synced_reply_ms(request: &[u8], length: Duration) -> f64 {
     drop(client);
     thread.join().expect("the server ends");
     p50
+}
+
+/// The p99 of [`batches::paced`] for a server that receives a batch, appends it to a file, syncs it and replies.
+pub fn paced_synced_p99_ms(goes_on: impl Fn() -> bool) -> f64 {
+    let (mut file, request) = (file(), batches::batch());
+    let mut buffer = request.clone();
+    let (mut client, thread) = server(move |mut stream| {
+        while stream.read_exact(&mut buffer).is_ok() {
+            file.write_all(&buffer).and_then(|()| file.sync_data()).expect("room on the disk");
+            stream.write_all(b"ok").expect("the client reads");
+        }
+    });
+    let write = || {
+        client.write_all(&request).and_then(|()| client.read_exact(&mut [0; 2])).expect("the server answers")
+    };
+    let (p99, ()) = batches::paced_calls(write, goes_on);
+    drop(client);
+    thread.join().expect("the server ends");
+    p99
 }
 
 fn file() -> File {

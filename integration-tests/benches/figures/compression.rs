@@ -1,8 +1,7 @@
 //! What compressed batches cost a broker, which has to decompress them to validate their records.
 //!
 //! `compression` writes words and random numbers to 12 partitions with librdkafka, in batches of up to 64
-//! KiB, with zstd and lz4. The memory is full as in [`crate::bulk`], but only the broker's process is counted: the
-//! client needs most of the machine's CPU.
+//! KiB, with zstd and lz4. It uses the method of [`crate::bulk`].
 
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ pub fn figures(options: &Options, report: &mut Report) {
     pair.create_written_topic(TOPIC, 12);
     let _filler = bulk::fill_memory(options);
     for codec in ["zstd", "lz4"] {
-        let turn = |side: &Side, length| {
+        let turn = |side: &Side, length: Duration| {
             let settings = [("compression.type", codec), ("batch.size", "65536")];
             let writer = Writer::connect(&side.address.to_string(), TOPIC, &settings);
             // The first record waits for the connection and the producer id.
@@ -29,10 +28,14 @@ pub fn figures(options: &Options, report: &mut Report) {
                 values().for_each(|value| writer.send(None, value));
                 writer.flush();
             };
-            [side.cpu_us_each(|| values().len() * repeat_at(Duration::ZERO, length, write_text))]
+            let [_, cpu_s_per_gb] = bulk::cost(|| {
+                let records = values().len() * repeat_at(Duration::ZERO, length, write_text);
+                [(records * RECORD_BYTES) as f64, length.as_secs_f64()]
+            });
+            [cpu_s_per_gb * RECORD_BYTES as f64 / 1e3]
         };
         pair.warm_further(8_000, turn);
-        let [cpu] = pair.measure(1_000, turn);
-        report.beside_kafka(&format!("writing with {codec}, broker CPU, µs/record"), &cpu, Better::Lower);
+        let [cpu] = pair.measure(bulk::TURN_MS, turn);
+        report.beside_kafka(&format!("writing with {codec}, CPU, µs/record"), &cpu, Better::Lower);
     }
 }

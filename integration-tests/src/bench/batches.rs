@@ -173,10 +173,15 @@ pub fn read(connection: &mut Connection, topic: &str, partition: i32, end: i64) 
 /// last batch.
 pub fn paced(connection: &mut Connection, topic: &str, goes_on: impl Fn() -> bool) -> (f64, i64) {
     let body = body(topic, &[0], &batch());
-    let (mut last, mut times) = (write(connection, &body), Vec::new());
+    paced_calls(|| write(connection, &body), goes_on)
+}
+
+/// Calls `write` at the pace of [`paced`]. Returns the 99th percentile of its milliseconds, and its last result.
+pub fn paced_calls<T>(mut write: impl FnMut() -> T, goes_on: impl Fn() -> bool) -> (f64, T) {
+    let (mut last, mut times) = (write(), Vec::new());
     while times.is_empty() || goes_on() {
         let sent = Instant::now();
-        last = write(connection, &body);
+        last = write();
         times.push(sent.elapsed().as_secs_f64() * 1e3);
         let_pass(PACE.saturating_sub(sent.elapsed()));
     }
