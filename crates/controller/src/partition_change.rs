@@ -503,7 +503,9 @@ impl<'a> PartitionChange<'a> {
         {
             return;
         }
-        if self.keeps_leader && goes(&self.partition.leader) {
+        // A leader that has yet to hand over stays, and so do its possible successors if all of them would be removed.
+        let has_lasting_leader = || self.isr.iter().any(|id| !goes(id) && self.may_lead(*id));
+        if self.keeps_leader && (goes(&self.partition.leader) || !has_lasting_leader()) {
             return;
         }
         if let Some((replicas, isr)) = self

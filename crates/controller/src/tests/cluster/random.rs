@@ -237,3 +237,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_reassignment_does_not_remove_the_only_successor_of_a_stopping_leader() {
+    let mut world = World::new();
+    world.c.script.leaders_answer = false;
+    world.run(&Step::Beat { id: 2, stop: true });
+    world.c.reassign("b", Some(&[2]));
+    let partition = &world.c.script.image().topic_by_name("b").unwrap().partitions[0];
+    assert_eq!((partition.leader, &partition.handover.successors[..]), (BrokerId(2), &[BrokerId(3)][..]));
+}
