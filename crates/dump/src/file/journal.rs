@@ -18,6 +18,8 @@ const MARKER_FILE: &str = "journal-in-use";
 const HEADER_BYTES: u64 = 37;
 /// The version of frames that have a generation and a block size.
 const VERSION_RECYCLED: u8 = 1;
+/// The version of frames that also have a number and a durable end, and reach the disk in any order.
+const VERSION_OVERLAPPING: u8 = 2;
 const BLOCK_BYTES_MIN: usize = 512;
 /// The rest of a file is searched for intact frames in pieces of this size.
 const SEARCH_BYTES: u64 = 1 << 20;
@@ -204,6 +206,8 @@ struct Frame {
     next: u64,
     /// Where the frames of the previous file end.
     previous_end: u64,
+    /// From version 2 on: its number, and up to where the file was on disk when it got its position.
+    order: Option<(u64, u64)>,
 }
 
 struct JournalFile {
@@ -215,13 +219,13 @@ impl JournalFile {
     /// Applies the entries to `logs`, and returns the last intact frame.
     fn read(&mut self, salt: [u8; 8], logs: &mut Logs) -> io::Result<Frame> {
         let (mut last, mut is_foreign) = (Frame::default(), false);
-        while let Some(frame) = self.frame_at(last.next)? {
+        while let Some(frame) = self.frame_after(&last)? {
             // Old records follow the last frame of a recycled file, and they may look like a frame.
-            is_foreign = last.version == VERSION_RECYCLED && frame.salt != last.salt;
+            is_foreign = last.version >= VERSION_RECYCLED && frame.salt != last.salt;
             if is_foreign {
                 break;
             }
-            if frame.version > VERSION_RECYCLED {
+            if frame.version > VERSION_OVERLAPPING {
                 return Err(io::Error::other(format!("it has version {}; use a newer ottla", frame.version)));
             }
             let mut entries = self.file.by_ref().take(frame.entries_bytes);
@@ -233,17 +237,22 @@ impl JournalFile {
             }
             last = frame;
         }
-        // Only the last frame can be torn. If it is intact by now, a running broker has continued the file.
-        let step = if last.version == VERSION_RECYCLED { BLOCK_BYTES_MIN } else { 1 };
-        if self.has_frame_from(last.next, step, salt)? && (is_foreign || self.frame_at(last.next)?.is_none())
-        {
+        // A bad frame is torn unless a later one shows that it was on disk. If it is intact by now, a running broker has continued the file.
+        let step = if last.version >= VERSION_RECYCLED { BLOCK_BYTES_MIN } else { 1 };
+        if self.was_durable(last.next, step, salt)? && (is_foreign || self.frame_after(&last)?.is_none()) {
             return Err(damaged(self.number, last.next));
         }
         Ok(last)
     }
 
-    /// Whether an intact frame with this salt begins a multiple of `step` after `from`.
-    fn has_frame_from(&mut self, from: u64, step: usize, salt: [u8; 8]) -> io::Result<bool> {
+    /// The frame that continues the file. One whose number does not rise was abandoned.
+    fn frame_after(&mut self, last: &Frame) -> io::Result<Option<Frame>> {
+        let rises = |frame: &Frame| frame.order.zip(last.order).is_none_or(|(own, before)| own.0 > before.0);
+        Ok(self.frame_at(last.next)?.filter(rises))
+    }
+
+    /// Whether an intact frame with this salt, which begins a multiple of `step` after `from`, was written when `from` was on disk.
+    fn was_durable(&mut self, from: u64, step: usize, salt: [u8; 8]) -> io::Result<bool> {
         for start in (from..self.file.get_ref().metadata()?.len()).step_by(SEARCH_BYTES as usize) {
             let mut bytes = Vec::new();
             self.file.seek(SeekFrom::Start(start))?;
@@ -251,7 +260,8 @@ impl JournalFile {
             for at in (0..bytes.len()).step_by(step) {
                 if bytes[at] == salt[0]
                     && bytes[at..].starts_with(&salt)
-                    && self.frame_at(start + at as u64)?.is_some()
+                    && let Some(frame) = self.frame_at(start + at as u64)?
+                    && frame.order.is_none_or(|(_, durable_end)| durable_end > from)
                 {
                     return Ok(true);
                 }
@@ -286,11 +296,18 @@ impl JournalFile {
         file.seek_relative(-length.cast_signed())?;
         let mut body = file.take(length);
         let (generation, block_bytes) = match version {
-            VERSION_RECYCLED => (u64::from_be_bytes(take(&mut body)?), u32::from_be_bytes(take(&mut body)?)),
+            VERSION_RECYCLED | VERSION_OVERLAPPING => {
+                (u64::from_be_bytes(take(&mut body)?), u32::from_be_bytes(take(&mut body)?))
+            }
             _ => (self.number, 1),
         };
+        let order = match version {
+            VERSION_OVERLAPPING => Some([take(&mut body)?, take(&mut body)?].map(u64::from_be_bytes).into()),
+            _ => None,
+        };
         let next = (position + HEADER_BYTES + length).checked_next_multiple_of(block_bytes.into());
-        let frame = next.map(|next| Frame { salt, version, entries_bytes: body.limit(), next, previous_end });
+        let frame =
+            next.map(|next| Frame { salt, version, entries_bytes: body.limit(), next, previous_end, order });
         // A frame of another generation is left from an earlier use of a recycled file.
         Ok(frame.filter(|frame| frame.entries_bytes > 0 && generation == self.number))
     }

@@ -116,8 +116,17 @@ fn a_stale_or_torn_frame_ends_the_file() {
 }
 
 #[test]
+fn a_frame_whose_number_does_not_rise_ends_the_file() {
+    let frame = |number: u64, position| {
+        (9, [&number.to_be_bytes()[..], &[0; 8], &records("t-0", 0, position, 5)].concat())
+    };
+    check(&[&file(2, &[frame(0, 10), frame(3, 15), frame(4, 20)])], FIRST, &[15]);
+    check(&[&file(2, &[frame(0, 10), frame(3, 15), frame(2, 20)])], FIRST, &[10]);
+}
+
+#[test]
 fn an_unknown_format_is_reported() {
-    for journal in [file(2, &[(9, vec![0])]), file(1, &[(9, entry(4, "t-0", &[]))])] {
+    for journal in [file(3, &[(9, vec![0])]), file(1, &[(9, entry(4, "t-0", &[]))])] {
         assert!(notices(&[&journal], FIRST)[0].to_string().ends_with("use a newer ottla"));
     }
 }
@@ -157,21 +166,24 @@ fn assert_readers_agree(directory: &Path, case: &str) -> Option<u64> {
 }
 
 /// A log directory without segments, whose journal the storage crate has written with one batch per frame.
-/// Also returns the size of all batches.
-fn written_by_storage(file_bytes: u64, frames: usize) -> (TempDir, u64) {
+/// In version 2, the frames after the first are in flight together. Also returns the size of all batches.
+fn written_by_storage(version: u8, file_bytes: u64, frames: usize) -> (TempDir, u64) {
     let (files, data) = (FaultyFiles::new(), Path::new("/data"));
     let new_directory_id = Uuid(*b"0123456789abcdef");
     let identity = Identity { cluster_id: "c".into(), node_id: BrokerId(1), new_directory_id };
     let (directory, _) = LogDirectory::open(files.shared(), data.into(), &identity).unwrap();
     let journal = directory.journal();
     journal.set_limits(JournalLimits { file_bytes, block_bytes: 512, ..JournalLimits::default() });
+    if version == 2 {
+        journal.allow_overlapping_frames();
+    }
     let descriptors = Descriptors::new(files.shared(), 8);
     let (mut log, _) =
         Log::open(&descriptors, data.join("t-0"), LogConfig::default(), OpenFrom::default(), 0).unwrap();
     log.set_metadata(PartitionMetadata { topic_id: Uuid([7; 16]) });
     log.set_journal(journal.clone());
-    let mut batches_bytes = 0;
-    for _ in 0..frames {
+    let (mut batches_bytes, mut in_flight) = (0, Vec::new());
+    for index in 0..frames {
         let mut builder = Builder::new(Compression::None).base_offset(log.end_offset());
         builder.append(0, None, None, &[]).unwrap();
         let batch = builder.finish().unwrap();
@@ -183,10 +195,13 @@ fn written_by_storage(file_bytes: u64, frames: usize) -> (TempDir, u64) {
             0,
         )
         .unwrap();
-        let ticket =
-            JournalWrite::begin(journal, vec![log.journal_begin(journal).unwrap()]).finish().remove(0);
-        assert!(ticket.is_durable());
-        log.journal_end(ticket).unwrap();
+        in_flight.push(JournalWrite::begin(journal, vec![log.journal_begin(journal).unwrap()]));
+        if index == 0 || index == frames - 1 {
+            for ticket in in_flight.drain(..).flat_map(JournalWrite::finish) {
+                assert!(ticket.is_durable());
+                log.journal_end(ticket).unwrap();
+            }
+        }
     }
     let copy = tempfile::tempdir().unwrap();
     for entry in files.list(data).unwrap().iter().filter(|entry| !entry.is_dir && entry.name != RESERVE_FILE)
@@ -237,9 +252,9 @@ fn outcomes_of_damage(directory: &Path, name: &str) -> Vec<Option<u64>> {
 
 #[test]
 fn readers_agree_on_torn_and_damaged_journals() {
-    for version in [0, 1] {
+    for version in [0, 1, 2] {
         for (file_bytes, frames, files) in [(4096, 3, 1), (1, 2, 2)] {
-            let (directory, all) = written_by_storage(file_bytes, frames);
+            let (directory, all) = written_by_storage(version, file_bytes, frames);
             let directory = directory.path();
             if version == 0 {
                 rewrite_in_version_0(directory, files, frames as u64, all / frames as u64);
@@ -251,7 +266,7 @@ fn readers_agree_on_torn_and_damaged_journals() {
                         .flat_map(|number| outcomes_of_damage(directory, &format!("{FILE_PREFIX}{number}"))),
                 )
             };
-            if version == 1 {
+            if version > 0 {
                 assert!(outcomes_of_damage(directory, MARKER).iter().all(|outcome| *outcome == Some(all)));
                 assert!(
                     damage().iter().flatten().all(|bytes| *bytes == all),
