@@ -194,7 +194,7 @@ fn a_partition_whose_frame_has_no_room_gets_a_sync_of_its_own() {
 #[test]
 fn a_group_waits_for_room_in_the_journal_but_not_for_ever() {
     for is_retired in [true, false] {
-        let it = Directory::paced(1, 0, Pacer::unpaced());
+        let it = Directory::paced(1, 100, Pacer::unpaced());
         it.request(0..2, 10);
         it.end(it.begin(HEAVY));
         let retirement = it.begin(JobKind::Retirement);
@@ -215,14 +215,14 @@ fn a_group_waits_for_room_in_the_journal_but_not_for_ever() {
 
 #[test]
 fn only_a_large_backlog_begins_beside_a_running_group_of_heavy_writers() {
-    let it = Directory::paced(1 << 20, 0, Pacer::unpaced());
+    let it = Directory::paced(1 << 20, 100, Pacer::unpaced());
     it.request(0..2, 10);
     let first = it.begin(HEAVY);
     it.request(0..4, 10);
     assert!(it.next().is_none());
     it.request(4..50, 800);
-    assert_eq!((it.run(), it.high_watermarks([0, 49])), (vec![(HEAVY, 50)], [2, 1]));
-    assert_eq!(it.end(first), (HEAVY, 2));
+    assert_eq!((it.run(), it.high_watermarks([0, 49])), (vec![(BYPASS, 0)], [0, 1]));
+    assert_eq!((it.end(first), it.high_watermarks([0])), ((HEAVY, 2), [1]));
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn quiet_topics_offsets_and_markers_pass_heavy_writers_with_their_small_frames()
     let it = Directory::paced(1 << 20, 4000, Pacer::fixed(1000));
     it.request(0..10, 500);
     it.request(10..20, 500);
-    let heavy = [(); 2].map(|()| it.begin(HEAVY));
+    let heavy = it.begin(HEAVY);
     it.request(20..21, 500);
     assert!(it.next().is_none(), "a small request of the heavy topic waits");
     it.request(QUIET..QUIET + 1, 500);
@@ -243,8 +243,8 @@ fn quiet_topics_offsets_and_markers_pass_heavy_writers_with_their_small_frames()
         it.request(OFFSETS..OFFSETS + 1, 900);
         assert_eq!((it.run(), it.high_watermarks([OFFSETS])), (vec![(LIGHT, 1)], [end]));
     }
-    assert_eq!(heavy.map(|job| it.end(job)), [(HEAVY, 4); 2]);
-    assert_eq!(it.run(), [(HEAVY, 4), (HEAVY, 4), (HEAVY, 4), (HEAVY, 1)]);
+    assert_eq!(it.end(heavy), (HEAVY, 4));
+    assert_eq!(it.run(), [(HEAVY, 4), (HEAVY, 4), (HEAVY, 4), (HEAVY, 4), (HEAVY, 1)]);
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl JournalFile {
     pub(super) fn reserve(&mut self, frame: &Frame, limits: &JournalLimits) -> io::Result<FramePosition> {
         let at = self.next;
         assert!(at.position <= self.size_bytes, "frames follow each other without a hole");
-        let end = at.position + frame.padded_bytes(limits.block_bytes);
+        let end = at.position + frame.padded_bytes(at, limits.block_bytes);
         if frame.has_records() {
             self.keep_room(end, limits)?;
         }

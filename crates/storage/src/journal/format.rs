@@ -172,11 +172,11 @@ impl Frame {
     }
 
     /// Its size in the file.
-    pub(super) fn padded_bytes(&self, block_bytes: u64) -> u64 {
-        ((self.end - self.start) as u64).next_multiple_of(block_bytes)
+    pub(super) fn padded_bytes(&self, at: FramePosition, block_bytes: u64) -> u64 {
+        ((self.end - self.start) as u64).next_multiple_of(at.block_bytes(block_bytes))
     }
 
-    /// The bytes to be written at `at`, which is a multiple of `block_bytes`.
+    /// The bytes to be written at `at`.
     pub(super) fn finish(
         &mut self,
         salt: [u8; 8],
@@ -184,7 +184,7 @@ impl Frame {
         durable_end: u64,
         block_bytes: u64,
     ) -> &[u8] {
-        let (len, padded) = (self.end - self.start, self.padded_bytes(block_bytes) as usize);
+        let (len, padded) = (self.end - self.start, self.padded_bytes(at, block_bytes) as usize);
         let bytes = &mut self.memory[self.start..self.start + padded];
         bytes[len..].fill(0);
         let mut header = &mut bytes[CHECKED_FROM..];
@@ -197,7 +197,7 @@ impl Frame {
         put(&[self.format as u8]);
         put([at.position, at.previous_end, (len - HEADER_BYTES) as u64].map(u64::to_be_bytes).as_flattened());
         put(&at.generation.to_be_bytes());
-        put(&(block_bytes as u32).to_be_bytes());
+        put(&(at.block_bytes(block_bytes) as u32).to_be_bytes());
         if self.format == JournalFormat::Overlapping {
             put([at.number, durable_end].map(u64::to_be_bytes).as_flattened());
         }
@@ -209,6 +209,13 @@ impl Frame {
 
     pub(super) fn into_memory(self) -> Vec<u8> {
         self.memory
+    }
+}
+
+impl FramePosition {
+    /// The block size of a frame here. It is less than `wanted_bytes` in a resumed file that was written with smaller blocks.
+    fn block_bytes(self, wanted_bytes: u64) -> u64 {
+        1 << (self.position | wanted_bytes).trailing_zeros()
     }
 }
 

@@ -16,6 +16,10 @@ use crate::meta::PartitionMetadata;
 use crate::names::segment_path;
 use crate::segment::SegmentFile;
 
+/// More than the frames that can be in flight. A torn one that lacks only zeros becomes whole when the file is extended, and must then
+/// have a lower number than the new frames.
+const SKIPPED_NUMBERS: u64 = 1024;
+
 /// The last segment of a log, whose end is in a buffer.
 #[derive(Debug)]
 pub(crate) struct BufferedSegment {
@@ -32,6 +36,7 @@ impl Journal {
             // A killed process may not have synced its last frame.
             file.sync_data()?;
             let whole_blocks = file.size_bytes()? / DIRECT_BLOCK_BYTES as u64 * DIRECT_BLOCK_BYTES as u64;
+            let next = FramePosition { number: next.number + SKIPPED_NUMBERS, ..next };
             Ok(JournalFile::new(file, format, next, whole_blocks.max(next.position)))
         };
         let mut files = ends.iter().map(open).collect::<io::Result<Vec<_>>>()?;

@@ -117,3 +117,14 @@ fn a_failed_sync_fails_the_later_frames_too() {
     assert!(end(&mut log, second).is_err() && end(&mut log, first).is_err());
     assert!(log.durable_offset() == Offset(1) && journal.fenced().is_some());
 }
+
+#[test]
+fn a_file_can_be_continued_with_larger_blocks() {
+    let (files, journal, mut log) =
+        with_limits(JournalLimits { block_bytes: 512, ..JournalLimits::default() });
+    journal.allow_overlapping_frames();
+    assert!(write(&journal, &mut log));
+    journal.set_limits(JournalLimits::default());
+    (0..2).for_each(|_| assert!(write(&journal, &mut log)));
+    assert_eq!(end_after_power_loss(&files), 3);
+}
