@@ -55,7 +55,7 @@ def kafka_python():
 
     features = admin.describe_features()
     ottla = features["ottla.version"]
-    assert ottla["supported"] == (1, 14) and ottla["finalized"] == (14, 14), features
+    assert ottla["supported"] == (13, 14) and ottla["finalized"] == (14, 14), features
 
     def update(feature, level, kind=UpdateFeatureType.UPGRADE, **options):
         try:

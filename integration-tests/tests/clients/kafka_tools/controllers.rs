@@ -28,7 +28,11 @@ pub fn administration(tools: &mut Tools, cluster: &Cluster) {
         0,
         "metadata.version was upgraded",
     );
-    tools.run(&format!("FeatureCommand {at} downgrade --feature metadata.version=30"), 1, "stays at 33");
+    tools.run(
+        &format!("FeatureCommand {at} downgrade --feature metadata.version=30"),
+        1,
+        "always at level 33",
+    );
 
     tools.run(&format!("MetadataQuorumCommand {at} describe --status"), 0, "CurrentVoters");
     tools.run(&format!("MetadataQuorumCommand {at} describe --replication"), 0, "Follower");
