@@ -202,7 +202,7 @@ bench-tables: tools ## print only the rows of `make bench` about Iceberg tables,
 
 bench-commands: tools ## time produce, consume, backup, restore and the console's search beside kcat, jq and cp, for OTTLA_BIN or the programs of `make dist`
 	$(SETUP) python kcat
-	programs=$${OTTLA_BIN:-$$(scripts/build/static)}; OTTLA_BIN=$$programs .venv/bin/python integration-tests/benches/commands/measure.py $(ARGS)
+	programs=$${OTTLA_BIN:-$$(scripts/build/static)}; OTTLA_BIN=$$programs .venv/bin/python integration-tests/benches/commands/timings.py $(ARGS)
 
 setup: tools ## install what the tiers need besides Rust: kcat, Chromium, and clients for Python, Java and Go, promtool, SeaweedFS, Azurite and nextest in .venv
 	@integration-tests/setup
