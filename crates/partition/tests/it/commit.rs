@@ -335,15 +335,10 @@ fn a_flush_is_not_watched_for_a_hang_while_it_waits_for_the_pacer() {
     for (partitions, done) in [(0..2, (HEAVY, 2)), (0..1, (JobKind::PacedSync, 0))] {
         let it = Directory::paced(1 << 20, 600, Pacer::measured());
         it.request(partitions, 800);
-        let permit = it.journal.pacer().acquire(IoClass::Reads, 1 << 30);
-        std::thread::scope(|scope| {
-            let running = scope.spawn(|| it.run());
-            // The pacer stops waiting for the permit after a second.
-            std::thread::sleep(Duration::from_millis(200));
-            assert_eq!(it.owner.watched_flushes.load(std::sync::atomic::Ordering::SeqCst), 0);
-            drop(permit);
-            assert_eq!(running.join().unwrap(), [done]);
-        });
-        assert!(!it.journal.pacer().usage().classes[IoClass::Writes as usize].waited.is_zero());
+        // It holds up the flush for a second.
+        let _permit = it.journal.pacer().acquire(IoClass::Reads, 1 << 30);
+        assert_eq!(it.run(), [done]);
+        assert!(it.owner.waited_us() > 0);
+        assert_eq!(it.owner.watched_wait_us.load(std::sync::atomic::Ordering::SeqCst), 0);
     }
 }

@@ -27,6 +27,7 @@ use ottla_storage::files::Files as _;
 use ottla_storage::files::faulty::{self, FaultyFiles, Operation};
 use ottla_storage::log::{Log, LogConfig, LogError, OnDamage};
 use ottla_storage::names::TopicPartition;
+use ottla_storage::pacing::IoClass;
 
 use crate::pair::node::change;
 
@@ -44,7 +45,8 @@ pub(crate) struct TestObserver {
     gates: Mutex<Option<(Sender<()>, Receiver<()>)>>,
     /// Why the partition's directory cannot be named, if it cannot.
     unnamed: Mutex<Option<LogError>>,
-    pub(crate) watched_flushes: AtomicU64,
+    /// The part of [`TestObserver::waited_us`] during which a flush was watched.
+    pub(crate) watched_wait_us: AtomicU64,
     /// Called before each wait for the disk during which other connections continue.
     pub(crate) before_disk_wait: Mutex<Option<Box<dyn Fn() + Send>>>,
 }
@@ -95,13 +97,20 @@ impl SyncObserver for TestObserver {
     }
 }
 
+impl TestObserver {
+    /// How long writes have waited for the pacer.
+    pub(crate) fn waited_us(&self) -> u64 {
+        self.directory.pacer().usage().classes[IoClass::Writes as usize].waited.as_micros() as u64
+    }
+}
+
 impl DiskObserver for TestObserver {
     fn flush_begins(&self, _: &PartitionKey) -> u64 {
-        self.watched_flushes.fetch_add(1, Ordering::SeqCst)
+        self.waited_us()
     }
 
-    fn flush_ends(&self, _: u64) {
-        self.watched_flushes.fetch_sub(1, Ordering::SeqCst);
+    fn flush_ends(&self, waited_us: u64) {
+        self.watched_wait_us.fetch_add(self.waited_us() - waited_us, Ordering::SeqCst);
     }
 
     fn wait_for_disk(&self, work: &mut dyn FnMut()) {
@@ -155,7 +164,7 @@ pub(crate) fn led_on(files: &FaultyFiles) -> (Arc<TestObserver>, Arc<Partition>)
         flushes_under_lock: AtomicUsize::new(0),
         gates: Mutex::default(),
         unnamed: Mutex::default(),
-        watched_flushes: AtomicU64::new(0),
+        watched_wait_us: AtomicU64::new(0),
         before_disk_wait: Mutex::default(),
     });
     let settings = settings(LogConfig::default(), Durability::Durable);
