@@ -66,3 +66,33 @@ pub mod broker_problem {
     pub const TIERED_RECORDS: &str = "tiered-records";
     pub const CLOCK: &str = "clock";
 }
+
+/// Why records travel between zones: the field `Cause` in the usage of ExplainBroker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ZoneCause {
+    /// From a producer to the leader.
+    Producers = 0,
+    /// From the leader to a follower.
+    Replication = 1,
+    /// From a replica to a consumer.
+    Consumers = 2,
+}
+
+impl ZoneCause {
+    /// In the order of their codes.
+    pub const ALL: [Self; 3] = [Self::Producers, Self::Replication, Self::Consumers];
+
+    /// `None` for a cause of a later release.
+    pub fn from_code(code: i8) -> Option<Self> {
+        Self::ALL.into_iter().find(|cause| *cause as i8 == code)
+    }
+
+    /// As in the label `cause` of the metrics.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Producers => "producers",
+            Self::Replication => "replication",
+            Self::Consumers => "consumers",
+        }
+    }
+}

@@ -1922,6 +1922,27 @@ impl Failable for manage_tiers::ManageTiersRequest {
     }
 }
 
+impl Failable for load_relay_object::LoadRelayObjectRequest {
+    type Response = load_relay_object::LoadRelayObjectResponse;
+
+    fn error_response(&self, failure: &Failure) -> Self::Response {
+        let mut out0 = load_relay_object::LoadRelayObjectResponse::default();
+        out0.error_code = failure.code.code();
+        out0.error_message = Some(failure.message.clone());
+        out0
+    }
+}
+
+impl Failable for act_for_client::ActForClientRequest {
+    type Response = act_for_client::ActForClientResponse;
+
+    fn error_response(&self, failure: &Failure) -> Self::Response {
+        let mut out0 = act_for_client::ActForClientResponse::default();
+        out0.error_code = failure.code.code();
+        out0
+    }
+}
+
 /// Reads a request; `None` if the API is not served.
 pub(crate) fn read(api: ApiKey, r: &mut Reader, version: i16) -> Option<Box<dyn AnyRequest>> {
     Some(match api {
@@ -2063,6 +2084,8 @@ pub(crate) fn read(api: ApiKey, r: &mut Reader, version: i16) -> Option<Box<dyn 
         ApiKey::CallRegistry => Box::new(call_registry::CallRegistryRequest::read(r, version)),
         ApiKey::ManageFaults => Box::new(manage_faults::ManageFaultsRequest::read(r, version)),
         ApiKey::ManageTiers => Box::new(manage_tiers::ManageTiersRequest::read(r, version)),
+        ApiKey::LoadRelayObject => Box::new(load_relay_object::LoadRelayObjectRequest::read(r, version)),
+        ApiKey::ActForClient => Box::new(act_for_client::ActForClientRequest::read(r, version)),
         _ => return None,
     })
 }

@@ -31,6 +31,8 @@ pub struct ExplainBrokerRequest {
     pub pending_group_id: Option<Str>,
     /// Whether the broker first asks the controller, and applies all metadata that was committed before the request. That takes up to 3 seconds. (versions 0+, tag 4)
     pub check_metadata: bool,
+    /// Needs Describe on the cluster. (versions 0+, tag 5)
+    pub include_usage: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -51,6 +53,7 @@ impl ExplainBrokerRequest {
                 2 => out.history = r.nullable_struct(|r| WantedHistory::read(r, version)),
                 3 => out.pending_group_id = r.nullable_str(),
                 4 => out.check_metadata = r.bool(),
+                5 => out.include_usage = r.bool(),
                 _ => return false,
             }
             true
@@ -90,6 +93,11 @@ impl ExplainBrokerRequest {
             if self.check_metadata {
                 w.tag(4, |w| {
                     w.bool(self.check_metadata);
+                });
+            }
+            if self.include_usage {
+                w.tag(5, |w| {
+                    w.bool(self.include_usage);
                 });
             }
         });
@@ -273,6 +281,12 @@ pub struct ExplainBrokerResponse {
     pub disks: Vec<ExplainedDisk>,
     /// With CheckMetadata: the broker has not reached the controller, so its metadata may be out of date. (versions 0+, tag 9)
     pub metadata_unconfirmed: bool,
+    /// With IncludeUsage: what a cloud charges for, counted since the broker's start. Bytes are those of record batches. (versions 0+, tag 10, nullable in 0+)
+    pub usage: Option<ExplainedUsage>,
+    /// With IncludeProblems or IncludeUsage: why the broker sends the records of relayed topics directly; null unless a fault is the reason. (versions 0+, tag 11, nullable in 0+)
+    pub relay_fault: Option<Str>,
+    /// For how long it has done so. (versions 0+, tag 12)
+    pub relay_fault_ms: i64,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -305,6 +319,9 @@ impl ExplainBrokerResponse {
                 7 => out.availability = r.nullable_struct(|r| ExplainedAvailability::read(r, version)),
                 8 => out.disks = r.array(5, |r| ExplainedDisk::read(r, version)),
                 9 => out.metadata_unconfirmed = r.bool(),
+                10 => out.usage = r.nullable_struct(|r| ExplainedUsage::read(r, version)),
+                11 => out.relay_fault = r.nullable_str(),
+                12 => out.relay_fault_ms = r.i64(),
                 _ => return false,
             }
             true
@@ -376,6 +393,21 @@ impl ExplainBrokerResponse {
             if self.metadata_unconfirmed {
                 w.tag(9, |w| {
                     w.bool(self.metadata_unconfirmed);
+                });
+            }
+            if self.usage.is_some() {
+                w.tag(10, |w| {
+                    w.nullable_struct(&self.usage, |w, x| x.write(w, version));
+                });
+            }
+            if self.relay_fault.is_some() {
+                w.tag(11, |w| {
+                    w.nullable_str(&self.relay_fault);
+                });
+            }
+            if self.relay_fault_ms != 0 {
+                w.tag(12, |w| {
+                    w.i64(self.relay_fault_ms);
                 });
             }
         });
@@ -549,6 +581,8 @@ pub struct ExplainedWriter {
     pub first_timestamp_ms: i64,
     /// (versions 0+)
     pub last_timestamp_ms: i64,
+    /// Whether the topic is relayed, and most of the client's recent requests have used the last of its five places for requests in flight. (versions 0+, tag 0)
+    pub waits_for_relay: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -564,7 +598,14 @@ impl ExplainedWriter {
         out.transactional_id = r.str();
         out.first_timestamp_ms = r.i64();
         out.last_timestamp_ms = r.i64();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                0 => out.waits_for_relay = r.bool(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
@@ -577,7 +618,13 @@ impl ExplainedWriter {
         w.str(&self.transactional_id);
         w.i64(self.first_timestamp_ms);
         w.i64(self.last_timestamp_ms);
-        w.unknown_tags(&self.unknown_tags);
+        w.tags(&self.unknown_tags, |w| {
+            if self.waits_for_relay {
+                w.tag(0, |w| {
+                    w.bool(self.waits_for_relay);
+                });
+            }
+        });
     }
 }
 
@@ -1156,6 +1203,198 @@ impl ExplainedDisk {
         w.bool(self.saturated);
         w.i8(self.busy_percent);
         w.array(&self.classes, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedZoneBytes {
+    /// 0 producers, 1 replication, 2 consumers. (versions 0+)
+    pub cause: i8,
+    /// Sent between zones. (versions 0+)
+    pub crossed_bytes: i64,
+    /// Passed to another zone through the bucket. (versions 0+)
+    pub relayed_bytes: i64,
+    /// Exchanged with clients whose zone is not known. (versions 0+)
+    pub unknown_bytes: i64,
+    /// Exchanged with clients in the broker's zone. (versions 0+)
+    pub local_bytes: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedZoneBytes {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.cause = r.i8();
+        out.crossed_bytes = r.i64();
+        out.relayed_bytes = r.i64();
+        out.unknown_bytes = r.i64();
+        out.local_bytes = r.i64();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.i8(self.cause);
+        w.i64(self.crossed_bytes);
+        w.i64(self.relayed_bytes);
+        w.i64(self.unknown_bytes);
+        w.i64(self.local_bytes);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedTopicUsage {
+    /// (versions 0+)
+    pub name: Str,
+    /// What producers have written. (versions 0+)
+    pub bytes_in: i64,
+    /// What consumers have read. (versions 0+)
+    pub bytes_out: i64,
+    /// Empty if the broker has no rack. (versions 0+)
+    pub causes: Vec<ExplainedZoneBytes>,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedTopicUsage {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        out.name = r.str();
+        out.bytes_in = r.i64();
+        out.bytes_out = r.i64();
+        out.causes = r.array(34, |r| ExplainedZoneBytes::read(r, version));
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.str(&self.name);
+        w.i64(self.bytes_in);
+        w.i64(self.bytes_out);
+        w.array(&self.causes, |w, x| x.write(w, version));
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedZoneClient {
+    /// (versions 0+)
+    pub topic: Str,
+    /// (versions 0+)
+    pub client_id: Str,
+    /// (versions 0+)
+    pub principal: Str,
+    /// Its IP address. (versions 0+)
+    pub host: Str,
+    /// Empty if it is not known. (versions 0+)
+    pub zone: Str,
+    /// (versions 0+)
+    pub zone_has_broker: bool,
+    /// (versions 0+)
+    pub cause: i8,
+    /// (versions 0+)
+    pub bytes: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedZoneClient {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, _version: i16) -> Self {
+        let mut out = Self::default();
+        out.topic = r.str();
+        out.client_id = r.str();
+        out.principal = r.str();
+        out.host = r.str();
+        out.zone = r.str();
+        out.zone_has_broker = r.bool();
+        out.cause = r.i8();
+        out.bytes = r.i64();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, _version: i16) {
+        w.str(&self.topic);
+        w.str(&self.client_id);
+        w.str(&self.principal);
+        w.str(&self.host);
+        w.str(&self.zone);
+        w.bool(self.zone_has_broker);
+        w.i8(self.cause);
+        w.i64(self.bytes);
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `ExplainBrokerResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
+pub struct ExplainedUsage {
+    /// For how long the broker has counted. (versions 0+)
+    pub uptime_ms: i64,
+    /// Whether topics or clients are left out for lack of room. (versions 0+)
+    pub incomplete: bool,
+    /// Those that the caller may describe. (versions 0+)
+    pub topics: Vec<ExplainedTopicUsage>,
+    /// Clients that are not known to be in the broker's zone, for each topic that the caller may describe. (versions 0+)
+    pub clients: Vec<ExplainedZoneClient>,
+    /// Requests to the bucket, like the next five. (versions 0+)
+    pub relay_writes: i64,
+    /// (versions 0+)
+    pub relay_reads: i64,
+    /// (versions 0+)
+    pub relay_lists: i64,
+    /// (versions 0+)
+    pub tiering_writes: i64,
+    /// (versions 0+)
+    pub tiering_reads: i64,
+    /// (versions 0+)
+    pub tiering_lists: i64,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl ExplainedUsage {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        out.uptime_ms = r.i64();
+        out.incomplete = r.bool();
+        out.topics = r.array(19, |r| ExplainedTopicUsage::read(r, version));
+        out.clients = r.array(16, |r| ExplainedZoneClient::read(r, version));
+        out.relay_writes = r.i64();
+        out.relay_reads = r.i64();
+        out.relay_lists = r.i64();
+        out.tiering_writes = r.i64();
+        out.tiering_reads = r.i64();
+        out.tiering_lists = r.i64();
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        w.i64(self.uptime_ms);
+        w.bool(self.incomplete);
+        w.array(&self.topics, |w, x| x.write(w, version));
+        w.array(&self.clients, |w, x| x.write(w, version));
+        w.i64(self.relay_writes);
+        w.i64(self.relay_reads);
+        w.i64(self.relay_lists);
+        w.i64(self.tiering_writes);
+        w.i64(self.tiering_reads);
+        w.i64(self.tiering_lists);
         w.unknown_tags(&self.unknown_tags);
     }
 }

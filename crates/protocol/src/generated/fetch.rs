@@ -651,6 +651,43 @@ impl SnapshotId {
 
 /// Part of `FetchResponse`.
 #[derive(Clone, Debug, PartialEq, Default)]
+pub struct RelayedBatch {
+    /// The first 61 bytes of the batch as it is stored. (versions 12+)
+    pub header: Bytes,
+    /// The object with the rest of the batch. (versions 12+)
+    pub object_id: Uuid,
+    /// The number of bytes before that in the object. (versions 12+)
+    pub position: i32,
+    /// Unknown tagged fields, which are kept when the struct is encoded again.
+    pub unknown_tags: Tags,
+}
+
+impl RelayedBatch {
+    /// Decodes the struct in `version`. The reader keeps the first error.
+    pub fn read(r: &mut Reader, version: i16) -> Self {
+        let mut out = Self::default();
+        if version >= 12 {
+            out.header = r.bytes();
+            out.object_id = r.uuid();
+            out.position = r.i32();
+        }
+        out.unknown_tags = r.unknown_tags();
+        out
+    }
+
+    /// Encodes the struct in `version`. The writer keeps the first error.
+    pub fn write(&self, w: &mut Writer, version: i16) {
+        if version >= 12 {
+            w.bytes(&self.header);
+            w.uuid(&self.object_id);
+            w.i32(self.position);
+        }
+        w.unknown_tags(&self.unknown_tags);
+    }
+}
+
+/// Part of `FetchResponse`.
+#[derive(Clone, Debug, PartialEq, Default)]
 pub struct AbortedTransaction {
     /// (versions 4+)
     pub producer_id: i64,
@@ -711,6 +748,8 @@ pub struct PartitionData {
     pub removal_offset: i64,
     /// Ottla only, for the repair of another replica: this one is compacted below this offset; -1 if it is not given. (versions 12+, tag 10021)
     pub cleaned_offset: i64,
+    /// Ottla only, for followers, instead of `Records`: batches whose payloads the follower has loaded from the bucket. (versions 12+, tag 10030)
+    pub relayed_batches: Vec<RelayedBatch>,
     /// Aborted transactions with records in the response; null with read_uncommitted. (versions 4+, nullable in 4+)
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// Replica from which the consumer should fetch instead; -1 for none. (versions 11+)
@@ -739,6 +778,7 @@ impl Default for PartitionData {
             accepted_objection: 0,
             removal_offset: -1,
             cleaned_offset: -1,
+            relayed_batches: Vec::new(),
             aborted_transactions: None,
             preferred_read_replica: -1,
             records: Records::Null,
@@ -775,6 +815,7 @@ impl PartitionData {
                 10010 => out.accepted_objection = r.i8(),
                 10020 => out.removal_offset = r.i64(),
                 10021 => out.cleaned_offset = r.i64(),
+                10030 => out.relayed_batches = r.array(1, |r| RelayedBatch::read(r, version)),
                 _ => return false,
             }
             true
@@ -846,6 +887,11 @@ impl PartitionData {
             if self.cleaned_offset != -1 {
                 w.tag(10021, |w| {
                     w.i64(self.cleaned_offset);
+                });
+            }
+            if !self.relayed_batches.is_empty() {
+                w.tag(10030, |w| {
+                    w.array(&self.relayed_batches, |w, x| x.write(w, version));
                 });
             }
         });

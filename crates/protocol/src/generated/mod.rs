@@ -4,6 +4,7 @@
 #![allow(clippy::manual_range_contains, reason = "all guards have the same form")]
 #![allow(clippy::large_enum_variant, clippy::too_many_lines, reason = "generated")]
 
+pub mod act_for_client;
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
 pub mod add_raft_voter;
@@ -71,6 +72,7 @@ pub mod list_groups;
 pub mod list_offsets;
 pub mod list_partition_reassignments;
 pub mod list_transactions;
+pub mod load_relay_object;
 pub mod manage_faults;
 pub mod manage_tiers;
 pub mod metadata;
@@ -306,6 +308,10 @@ pub enum ApiKey {
     AlterTiers = 1019,
     /// Checks and repairs what a tiered partition has in the bucket, at its leader, or makes the cluster the owner of the bucket.
     ManageTiers = 1020,
+    /// Makes a broker download an object of the relay from its bucket, and keep it in memory for a few seconds.
+    LoadRelayObject = 1021,
+    /// Declares that all later requests of this connection are those of a client, which its entry broker forwards to the leader of relayed partitions.
+    ActForClient = 1022,
 }
 
 impl ApiKey {
@@ -408,6 +414,8 @@ impl ApiKey {
         Self::ManageFaults,
         Self::AlterTiers,
         Self::ManageTiers,
+        Self::LoadRelayObject,
+        Self::ActForClient,
     ];
 
     /// The API with this key, if it is defined.
@@ -511,6 +519,8 @@ impl ApiKey {
             1018 => Self::ManageFaults,
             1019 => Self::AlterTiers,
             1020 => Self::ManageTiers,
+            1021 => Self::LoadRelayObject,
+            1022 => Self::ActForClient,
             _ => return None,
         })
     }
@@ -622,6 +632,8 @@ impl ApiKey {
             Self::ManageFaults => "ManageFaults",
             Self::AlterTiers => "AlterTiers",
             Self::ManageTiers => "ManageTiers",
+            Self::LoadRelayObject => "LoadRelayObject",
+            Self::ActForClient => "ActForClient",
         }
     }
 
@@ -726,6 +738,8 @@ impl ApiKey {
             Self::ManageFaults => Some((0, 0)),
             Self::AlterTiers => None,
             Self::ManageTiers => Some((0, 0)),
+            Self::LoadRelayObject => Some((0, 0)),
+            Self::ActForClient => Some((0, 0)),
         }
     }
 
@@ -830,6 +844,8 @@ impl ApiKey {
             Self::ManageFaults => Some((0, 0)),
             Self::AlterTiers => None,
             Self::ManageTiers => Some((0, 0)),
+            Self::LoadRelayObject => Some((0, 0)),
+            Self::ActForClient => Some((0, 0)),
         }
     }
 
@@ -934,6 +950,8 @@ impl ApiKey {
             Self::ManageFaults => (0, 0),
             Self::AlterTiers => (0, 0),
             Self::ManageTiers => (0, 0),
+            Self::LoadRelayObject => (0, 0),
+            Self::ActForClient => (0, 0),
         }
     }
 
@@ -1038,6 +1056,8 @@ impl ApiKey {
             Self::ManageFaults => Some(0),
             Self::AlterTiers => Some(0),
             Self::ManageTiers => Some(0),
+            Self::LoadRelayObject => Some(0),
+            Self::ActForClient => Some(0),
         }
     }
 

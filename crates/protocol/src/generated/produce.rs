@@ -77,6 +77,14 @@ pub struct PartitionProduceData {
     pub index: i32,
     /// Exactly one record batch. (versions 0+, nullable in 0+)
     pub records: Records,
+    /// Ottla only, after ActForClient: the object that has the batch. `Records` then has only its header. (versions 9+, tag 10000)
+    pub relay_object_id: Uuid,
+    /// Ottla only, with `RelayObjectId`: the number of bytes in the object up to the end of that header. (versions 9+, tag 10001)
+    pub relay_position: i32,
+    /// Ottla only, with `RelayObjectId`: the brokers that have loaded the object. (versions 9+, tag 10002)
+    pub relay_holders: Vec<i32>,
+    /// Ottla only, after ActForClient: an earlier batch of the producer is not acknowledged, so this one must not be its first in the log. (versions 9+, tag 10003)
+    pub follows_unconfirmed: bool,
     /// Unknown tagged fields, which are kept when the struct is encoded again.
     pub unknown_tags: Tags,
 }
@@ -87,15 +95,58 @@ impl PartitionProduceData {
         let mut out = Self::default();
         out.index = r.i32();
         out.records = r.records();
-        out.unknown_tags = r.unknown_tags();
+        let unknown = r.tags(|r, tag| {
+            match tag {
+                10000 => out.relay_object_id = r.uuid(),
+                10001 => out.relay_position = r.i32(),
+                10002 => out.relay_holders = r.array(4, Reader::i32),
+                10003 => out.follows_unconfirmed = r.bool(),
+                _ => return false,
+            }
+            true
+        });
+        out.unknown_tags = unknown;
         out
     }
 
     /// Encodes the struct in `version`. The writer keeps the first error.
-    pub fn write(&self, w: &mut Writer, _version: i16) {
+    pub fn write(&self, w: &mut Writer, version: i16) {
         w.i32(self.index);
         w.records(&self.records);
-        w.unknown_tags(&self.unknown_tags);
+        if version < 9 && !self.relay_object_id.is_zero() {
+            w.refuse("ProduceRequest.RelayObjectId", version);
+        }
+        if version < 9 && self.relay_position != 0 {
+            w.refuse("ProduceRequest.RelayPosition", version);
+        }
+        if version < 9 && !self.relay_holders.is_empty() {
+            w.refuse("ProduceRequest.RelayHolders", version);
+        }
+        if version < 9 && self.follows_unconfirmed {
+            w.refuse("ProduceRequest.FollowsUnconfirmed", version);
+        }
+        w.tags(&self.unknown_tags, |w| {
+            if !self.relay_object_id.is_zero() {
+                w.tag(10000, |w| {
+                    w.uuid(&self.relay_object_id);
+                });
+            }
+            if self.relay_position != 0 {
+                w.tag(10001, |w| {
+                    w.i32(self.relay_position);
+                });
+            }
+            if !self.relay_holders.is_empty() {
+                w.tag(10002, |w| {
+                    w.array(&self.relay_holders, |w, x| w.i32(*x));
+                });
+            }
+            if self.follows_unconfirmed {
+                w.tag(10003, |w| {
+                    w.bool(self.follows_unconfirmed);
+                });
+            }
+        });
     }
 }
 

@@ -64,6 +64,7 @@ FieldSchema::new("IncludeProblems", Type::Bool, 0, i16::MAX).tag(1, 0, i16::MAX)
 FieldSchema::new("History", Type::Struct(&WANTED_HISTORY), 0, i16::MAX).nullable(0, i16::MAX).tag(2, 0, i16::MAX).default("null").about("Null for no history. What the caller may not describe is left out; the clients of other users need Describe on the cluster."),
 FieldSchema::new("PendingGroupId", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(3, 0, i16::MAX).default("null").about("With IncludeClosedTopics: restricts HasPendingGroups to this group, which needs Describe on it."),
 FieldSchema::new("CheckMetadata", Type::Bool, 0, i16::MAX).tag(4, 0, i16::MAX).about("Whether the broker first asks the controller, and applies all metadata that was committed before the request. That takes up to 3 seconds."),
+FieldSchema::new("IncludeUsage", Type::Bool, 0, i16::MAX).tag(5, 0, i16::MAX).about("Needs Describe on the cluster."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerRequest>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerRequest>,
@@ -99,18 +100,17 @@ static EXPLAINED_ERROR: StructSchema = StructSchema {
 };
 
 static EXPLAINED_WRITER: StructSchema = StructSchema {
-    name: "ExplainedWriter",
-    fields: &[
-        FieldSchema::new("Topic", Type::Str, 0, i16::MAX).is("topicName"),
-        FieldSchema::new("ClientId", Type::Str, 0, i16::MAX),
-        FieldSchema::new("Principal", Type::Str, 0, i16::MAX),
-        FieldSchema::new("Host", Type::Str, 0, i16::MAX).about("Its IP address."),
-        FieldSchema::new("TransactionalId", Type::Str, 0, i16::MAX)
-            .is("transactionalId")
-            .about("Empty for none."),
-        FieldSchema::new("FirstTimestampMs", Type::Int64, 0, i16::MAX),
-        FieldSchema::new("LastTimestampMs", Type::Int64, 0, i16::MAX),
-    ],
+name: "ExplainedWriter",
+fields: &[
+FieldSchema::new("Topic", Type::Str, 0, i16::MAX).is("topicName"),
+FieldSchema::new("ClientId", Type::Str, 0, i16::MAX),
+FieldSchema::new("Principal", Type::Str, 0, i16::MAX),
+FieldSchema::new("Host", Type::Str, 0, i16::MAX).about("Its IP address."),
+FieldSchema::new("TransactionalId", Type::Str, 0, i16::MAX).is("transactionalId").about("Empty for none."),
+FieldSchema::new("FirstTimestampMs", Type::Int64, 0, i16::MAX),
+FieldSchema::new("LastTimestampMs", Type::Int64, 0, i16::MAX),
+FieldSchema::new("WaitsForRelay", Type::Bool, 0, i16::MAX).tag(0, 0, i16::MAX).about("Whether the topic is relayed, and most of the client's recent requests have used the last of its five places for requests in flight."),
+],
 };
 
 static EXPLAINED_BUDGET: StructSchema = StructSchema {
@@ -284,6 +284,62 @@ static EXPLAINED_DISK: StructSchema = StructSchema {
     ],
 };
 
+static EXPLAINED_ZONE_BYTES: StructSchema = StructSchema {
+    name: "ExplainedZoneBytes",
+    fields: &[
+        FieldSchema::new("Cause", Type::Int8, 0, i16::MAX).about("0 producers, 1 replication, 2 consumers."),
+        FieldSchema::new("CrossedBytes", Type::Int64, 0, i16::MAX).about("Sent between zones."),
+        FieldSchema::new("RelayedBytes", Type::Int64, 0, i16::MAX)
+            .about("Passed to another zone through the bucket."),
+        FieldSchema::new("UnknownBytes", Type::Int64, 0, i16::MAX)
+            .about("Exchanged with clients whose zone is not known."),
+        FieldSchema::new("LocalBytes", Type::Int64, 0, i16::MAX)
+            .about("Exchanged with clients in the broker's zone."),
+    ],
+};
+
+static EXPLAINED_TOPIC_USAGE: StructSchema = StructSchema {
+    name: "ExplainedTopicUsage",
+    fields: &[
+        FieldSchema::new("Name", Type::Str, 0, i16::MAX).is("topicName"),
+        FieldSchema::new("BytesIn", Type::Int64, 0, i16::MAX).about("What producers have written."),
+        FieldSchema::new("BytesOut", Type::Int64, 0, i16::MAX).about("What consumers have read."),
+        FieldSchema::new("Causes", Type::Struct(&EXPLAINED_ZONE_BYTES), 0, i16::MAX)
+            .array()
+            .about("Empty if the broker has no rack."),
+    ],
+};
+
+static EXPLAINED_ZONE_CLIENT: StructSchema = StructSchema {
+    name: "ExplainedZoneClient",
+    fields: &[
+        FieldSchema::new("Topic", Type::Str, 0, i16::MAX).is("topicName"),
+        FieldSchema::new("ClientId", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Principal", Type::Str, 0, i16::MAX),
+        FieldSchema::new("Host", Type::Str, 0, i16::MAX).about("Its IP address."),
+        FieldSchema::new("Zone", Type::Str, 0, i16::MAX).about("Empty if it is not known."),
+        FieldSchema::new("ZoneHasBroker", Type::Bool, 0, i16::MAX),
+        FieldSchema::new("Cause", Type::Int8, 0, i16::MAX),
+        FieldSchema::new("Bytes", Type::Int64, 0, i16::MAX),
+    ],
+};
+
+static EXPLAINED_USAGE: StructSchema = StructSchema {
+name: "ExplainedUsage",
+fields: &[
+FieldSchema::new("UptimeMs", Type::Int64, 0, i16::MAX).about("For how long the broker has counted."),
+FieldSchema::new("Incomplete", Type::Bool, 0, i16::MAX).about("Whether topics or clients are left out for lack of room."),
+FieldSchema::new("Topics", Type::Struct(&EXPLAINED_TOPIC_USAGE), 0, i16::MAX).array().about("Those that the caller may describe."),
+FieldSchema::new("Clients", Type::Struct(&EXPLAINED_ZONE_CLIENT), 0, i16::MAX).array().about("Clients that are not known to be in the broker's zone, for each topic that the caller may describe."),
+FieldSchema::new("RelayWrites", Type::Int64, 0, i16::MAX).about("Requests to the bucket, like the next five."),
+FieldSchema::new("RelayReads", Type::Int64, 0, i16::MAX),
+FieldSchema::new("RelayLists", Type::Int64, 0, i16::MAX),
+FieldSchema::new("TieringWrites", Type::Int64, 0, i16::MAX),
+FieldSchema::new("TieringReads", Type::Int64, 0, i16::MAX),
+FieldSchema::new("TieringLists", Type::Int64, 0, i16::MAX),
+],
+};
+
 pub(super) static EXPLAIN_BROKER_RESPONSE: Schema = Schema {
 name: "ExplainBrokerResponse",
 kind: Kind::Response,
@@ -313,6 +369,9 @@ FieldSchema::new("CopyProblems", Type::Struct(&EXPLAINED_COPY_PROBLEM), 0, i16::
 FieldSchema::new("Availability", Type::Struct(&EXPLAINED_AVAILABILITY), 0, i16::MAX).nullable(0, i16::MAX).tag(7, 0, i16::MAX).default("null").about("With IncludeProblems: what keeps the broker from replicating and committing."),
 FieldSchema::new("Disks", Type::Struct(&EXPLAINED_DISK), 0, i16::MAX).array().tag(8, 0, i16::MAX).about("With IncludeProblems: what has used the disks of the online log directories in the last few seconds. With WrittenTopics, only disks with replicas of those topics."),
 FieldSchema::new("MetadataUnconfirmed", Type::Bool, 0, i16::MAX).tag(9, 0, i16::MAX).about("With CheckMetadata: the broker has not reached the controller, so its metadata may be out of date."),
+FieldSchema::new("Usage", Type::Struct(&EXPLAINED_USAGE), 0, i16::MAX).nullable(0, i16::MAX).tag(10, 0, i16::MAX).default("null").about("With IncludeUsage: what a cloud charges for, counted since the broker's start. Bytes are those of record batches."),
+FieldSchema::new("RelayFault", Type::Str, 0, i16::MAX).nullable(0, i16::MAX).tag(11, 0, i16::MAX).default("null").about("With IncludeProblems or IncludeUsage: why the broker sends the records of relayed topics directly; null unless a fault is the reason."),
+FieldSchema::new("RelayFaultMs", Type::Int64, 0, i16::MAX).tag(12, 0, i16::MAX).about("For how long it has done so."),
 ],
 recode: recode::<crate::generated::explain_broker::ExplainBrokerResponse>,
 decode: decode::<crate::generated::explain_broker::ExplainBrokerResponse>,

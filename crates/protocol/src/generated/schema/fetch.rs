@@ -137,6 +137,18 @@ static SNAPSHOT_ID: StructSchema = StructSchema {
     ],
 };
 
+static RELAYED_BATCH: StructSchema = StructSchema {
+    name: "RelayedBatch",
+    fields: &[
+        FieldSchema::new("Header", Type::Bytes, 12, i16::MAX)
+            .about("The first 61 bytes of the batch as it is stored."),
+        FieldSchema::new("ObjectId", Type::Uuid, 12, i16::MAX)
+            .about("The object with the rest of the batch."),
+        FieldSchema::new("Position", Type::Int32, 12, i16::MAX)
+            .about("The number of bytes before that in the object."),
+    ],
+};
+
 static ABORTED_TRANSACTION: StructSchema = StructSchema {
     name: "AbortedTransaction",
     fields: &[
@@ -163,6 +175,7 @@ FieldSchema::new("UploadedEndOffset", Type::Int64, 12, i16::MAX).tag(10003, 12, 
 FieldSchema::new("AcceptedObjection", Type::Int8, 12, i16::MAX).tag(10010, 12, i16::MAX).about("Ottla only, with `DivergingEpoch`: the lowest `Objection` for which the leader yields to the follower; 0 for none."),
 FieldSchema::new("RemovalOffset", Type::Int64, 12, i16::MAX).tag(10020, 12, i16::MAX).default("-1").about("Ottla only, for followers: all assigned replicas have compacted below this offset, so tombstones and markers may be removed there; -1 if it is not given."),
 FieldSchema::new("CleanedOffset", Type::Int64, 12, i16::MAX).tag(10021, 12, i16::MAX).default("-1").about("Ottla only, for the repair of another replica: this one is compacted below this offset; -1 if it is not given."),
+FieldSchema::new("RelayedBatches", Type::Struct(&RELAYED_BATCH), 12, i16::MAX).array().tag(10030, 12, i16::MAX).about("Ottla only, for followers, instead of `Records`: batches whose payloads the follower has loaded from the bucket."),
 FieldSchema::new("AbortedTransactions", Type::Struct(&ABORTED_TRANSACTION), 4, i16::MAX).array().nullable(4, i16::MAX).default("null").ignorable().about("Aborted transactions with records in the response; null with read_uncommitted."),
 FieldSchema::new("PreferredReadReplica", Type::Int32, 11, i16::MAX).default("-1").is("brokerId").about("Replica from which the consumer should fetch instead; -1 for none."),
 FieldSchema::new("Records", Type::Records, 0, i16::MAX).nullable(0, i16::MAX).default("null").about("Whole record batches; the last one may be truncated."),

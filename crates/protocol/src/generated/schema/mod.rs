@@ -3,6 +3,7 @@
 
 use crate::schema::Schema;
 
+mod act_for_client;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod add_raft_voter;
@@ -69,6 +70,7 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
+mod load_relay_object;
 mod manage_faults;
 mod manage_tiers;
 mod metadata;
@@ -113,6 +115,8 @@ mod write_txn_markers;
 
 /// All defined messages and records.
 pub static ALL: &[&Schema] = &[
+    &act_for_client::ACT_FOR_CLIENT_REQUEST,
+    &act_for_client::ACT_FOR_CLIENT_RESPONSE,
     &add_offsets_to_txn::ADD_OFFSETS_TO_TXN_REQUEST,
     &add_offsets_to_txn::ADD_OFFSETS_TO_TXN_RESPONSE,
     &add_partitions_to_txn::ADD_PARTITIONS_TO_TXN_REQUEST,
@@ -245,6 +249,8 @@ pub static ALL: &[&Schema] = &[
     &list_partition_reassignments::LIST_PARTITION_REASSIGNMENTS_RESPONSE,
     &list_transactions::LIST_TRANSACTIONS_REQUEST,
     &list_transactions::LIST_TRANSACTIONS_RESPONSE,
+    &load_relay_object::LOAD_RELAY_OBJECT_REQUEST,
+    &load_relay_object::LOAD_RELAY_OBJECT_RESPONSE,
     &manage_faults::MANAGE_FAULTS_REQUEST,
     &manage_faults::MANAGE_FAULTS_RESPONSE,
     &manage_tiers::MANAGE_TIERS_REQUEST,

@@ -4,14 +4,15 @@
 use crate::schema::{FieldSchema, Kind, Schema, StructSchema, Type, Versions, decode, recode};
 
 static PARTITION_PRODUCE_DATA: StructSchema = StructSchema {
-    name: "PartitionProduceData",
-    fields: &[
-        FieldSchema::new("Index", Type::Int32, 0, i16::MAX),
-        FieldSchema::new("Records", Type::Records, 0, i16::MAX)
-            .nullable(0, i16::MAX)
-            .default("null")
-            .about("Exactly one record batch."),
-    ],
+name: "PartitionProduceData",
+fields: &[
+FieldSchema::new("Index", Type::Int32, 0, i16::MAX),
+FieldSchema::new("Records", Type::Records, 0, i16::MAX).nullable(0, i16::MAX).default("null").about("Exactly one record batch."),
+FieldSchema::new("RelayObjectId", Type::Uuid, 9, i16::MAX).tag(10000, 9, i16::MAX).about("Ottla only, after ActForClient: the object that has the batch. `Records` then has only its header."),
+FieldSchema::new("RelayPosition", Type::Int32, 9, i16::MAX).tag(10001, 9, i16::MAX).about("Ottla only, with `RelayObjectId`: the number of bytes in the object up to the end of that header."),
+FieldSchema::new("RelayHolders", Type::Int32, 9, i16::MAX).array().tag(10002, 9, i16::MAX).is("brokerId").about("Ottla only, with `RelayObjectId`: the brokers that have loaded the object."),
+FieldSchema::new("FollowsUnconfirmed", Type::Bool, 9, i16::MAX).tag(10003, 9, i16::MAX).about("Ottla only, after ActForClient: an earlier batch of the producer is not acknowledged, so this one must not be its first in the log."),
+],
 };
 
 static TOPIC_PRODUCE_DATA: StructSchema = StructSchema {
