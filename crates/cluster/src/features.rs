@@ -26,6 +26,8 @@ pub const OTTLA_FEATURE_LEVEL: i16 = 14;
 pub const SAFE_DEFAULTS_LEVEL: i16 = 14;
 /// From this level on a journal has several frames in flight. The last release cannot read their format.
 pub const OVERLAPPING_FRAMES_LEVEL: i16 = 14;
+/// From this level on topics can be relayed. The last release knows neither references to objects nor entries.
+pub const RELAY_LEVEL: i16 = 14;
 /// A broker that lists this feature has a coordinator in its process. The feature is never finalized.
 pub const COORDINATOR_FEATURE: &str = "ottla.coordinator";
 /// Every broker lists this feature, because a controller of the last release otherwise refuses access control entries for networks.
@@ -38,6 +40,8 @@ pub const MIN_INSYNC_ONE_FEATURE: &str = "ottla.min.insync.one";
 pub const FAULTS_FEATURE: &str = "ottla.faults";
 /// A broker that lists this feature has a bucket for tiered topics. It is never finalized either.
 pub const REMOTE_STORAGE_FEATURE: &str = "ottla.remote.storage";
+/// A broker that lists this feature has a bucket for the relay. It is never finalized either.
+pub const RELAY_FEATURE: &str = "ottla.relay.storage";
 
 /// Kafka's features that clients look for, with the levels of Kafka 4.4. Each is always at its highest level. They are never stored: a
 /// node refuses metadata with a feature that it does not know.

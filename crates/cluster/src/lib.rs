@@ -24,3 +24,4 @@ pub mod timeouts;
 pub mod timers;
 pub mod topic_name;
 pub mod transactions;
+pub mod zones;

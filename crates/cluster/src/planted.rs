@@ -107,6 +107,16 @@ pub enum Bug {
     StalledLeaderAcknowledges,
     /// A broker follows a jump of its wall clock until the next comparison with the other brokers.
     ClockJumpTrusted,
+    /// A leader accepts a batch of an unknown producer although an earlier one may still be on its way through an entry.
+    ForwardedBatchOvertaken,
+    /// A leader sends references to batches of its earlier leadership, which it may have truncated since.
+    ReferencesOutliveLeadership,
+    /// A leader sends references to relayed batches without the direct batches between them.
+    ReferencesSkipBatches,
+    /// A leader takes a batch that was sent again for the one in its log, and sends references to it with the present leader epoch.
+    DuplicateReferenced,
+    /// An entry sends its unanswered batches again when its link to the leader breaks.
+    ForwardedBatchSentAgain,
 }
 
 #[cfg(feature = "planted-bugs")]

@@ -135,7 +135,8 @@ impl Controller<'_> {
         let before = self.clone();
         self.apply_records(&records);
         let elections = self.elect_after_config_change(&records, &before);
-        records.extend(elections);
+        let epochs = self.renew_entries(&records, &before);
+        records.extend(elections.into_iter().chain(epochs));
         records
     }
 
@@ -184,6 +185,7 @@ impl Controller<'_> {
             self.check_topic_policy(topic, before, &after)?;
             let image = self.image.topic_by_name(topic).expect("only a topic that exists is alterable");
             self.check_settings_quota(topic, image.owner.as_deref(), more)?;
+            self.check_relay(topic, before, &after)?;
             switch = self.switch_tier(image, &after)?;
         }
         if let Resource::Broker(_) | Resource::Brokers = &resource {

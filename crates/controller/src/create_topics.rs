@@ -101,6 +101,7 @@ impl Controller<'_> {
         self.check_name(&topic.name)?;
         let configs = topic_configs(topic)?;
         let is_tiered = self.check_new_tier(&topic.name, &configs)?;
+        self.check_relay(&topic.name, &EMPTY_CONFIG, &configs)?;
         // Before the limit of a request, so that `ottla apply` can validate the partitions of a whole plan.
         self.check_partitions_quota(&topic.name, owner, usize::try_from(topic.num_partitions).unwrap_or(0))?;
         let replicas = if topic.assignments.is_empty() {

@@ -165,7 +165,11 @@ impl Controller<'_> {
     fn requirements_of(&self, topic: &str) -> TopicRequirements {
         let is_in_memory = self.topic_value(topic, topic::OTTLA_DURABILITY) == Durability::Replicated
             && !INTERNAL_TOPICS.contains(&topic);
-        TopicRequirements { min_insync: self.min_insync(topic), is_in_memory }
+        TopicRequirements {
+            min_insync: self.min_insync(topic),
+            is_in_memory,
+            is_relayed: self.is_relayed(topic),
+        }
     }
 
     /// How many replicas of a partition have to be in sync: `min.insync.replicas` of its topic, but no more than it has.

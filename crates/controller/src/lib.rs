@@ -33,6 +33,7 @@ mod quota;
 mod reactions;
 mod reassignment;
 mod register_broker;
+mod relay_switch;
 mod soft_state;
 mod stale_directories;
 mod tick;

@@ -10,7 +10,8 @@
 //! * If the last member has lost its log, an eligible replica takes its place in the ISR, even one that cannot lead yet.
 //! * A reassignment removes no replica that has everything committed while fewer than `min.insync.replicas` such replicas would remain.
 //!   The leader may have crashed and lost records without being fenced yet, so it does not help that there is one.
-//! * A new leader begins a new leader epoch. So does the removal of a replica, whose late requests are thereby refused.
+//! * A new leader begins a new leader epoch. So does the removal of a replica, whose late requests are thereby refused, and a change
+//!   of the ISR of a relayed topic, for which clients see another leader (`ottla_cluster::zones::entry`).
 //! * An unclean election is an accepted loss. So is the crash of the last replica that had all records in memory. The record then has the
 //!   first leader epoch after the loss, so that followers do not object to their leader's shorter log.
 //! * Of the replicas that may lead, only those with the best rank do (`reactions::routes`). A leader that cannot commit because of broken
@@ -45,6 +46,8 @@ pub(super) struct TopicRequirements {
     pub(super) min_insync: MinInsync,
     /// Whether a broker that stops uncleanly may lose acknowledged records (`ottla.durability=replicated`).
     pub(super) is_in_memory: bool,
+    /// Whether its in-sync replicas are the entries of clients (`ottla.relay.enable`).
+    pub(super) is_relayed: bool,
 }
 
 /// How a leader is elected.
@@ -254,7 +257,9 @@ impl<'a> PartitionChange<'a> {
             self.record.isr = Some(numbers(&self.isr));
         }
         let loses_replica = old.replicas.iter().any(|id| !self.replicas.iter().any(|(kept, _)| kept == id));
-        let wants_epoch = loses_replica || (self.begins_epoch && old.leader != NO_LEADER);
+        let changes_entries = self.requirements.is_relayed && self.record.isr.is_some();
+        let wants_epoch =
+            loses_replica || ((self.begins_epoch || changes_entries) && old.leader != NO_LEADER);
         if wants_epoch && self.record.leader == NO_LEADER_CHANGE {
             self.record.leader = old.leader.0;
         }

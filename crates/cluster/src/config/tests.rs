@@ -55,7 +55,7 @@ fn negative_sizes_and_durations_are_read_as_zero() {
 
 #[test]
 fn every_key_of_kafka_is_there_once() {
-    assert_eq!(topic_keys().count(), 45, "37 of Kafka, five of Confluent and three of Ottla");
+    assert_eq!(topic_keys().count(), 46, "37 of Kafka, five of Confluent and four of Ottla");
     assert_eq!(group_keys().count(), 29, "27 of Kafka and two of Ottla");
     let names: std::collections::BTreeSet<_> = broker_keys().iter().map(|key| key.name).collect();
     assert_eq!(names.len(), broker_keys().len());
@@ -63,8 +63,8 @@ fn every_key_of_kafka_is_there_once() {
 }
 
 /// Kafka's keys, an internal one, one key from before 4.0, three that can only be set at run time, two of its authorizer, two of its validator of tokens
-/// and 44 of Ottla's own.
-const BROKER_COUNT: usize = 410;
+/// and 47 of Ottla's own.
+const BROKER_COUNT: usize = 413;
 
 #[test]
 fn values_are_refused_with_kafkas_words() {

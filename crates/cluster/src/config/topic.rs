@@ -95,6 +95,8 @@ pub struct TopicConfig {
     pub unclean_leader_election: bool,
     /// `ottla.durability`
     pub durability: Durability,
+    /// `ottla.relay.enable`
+    pub is_relayed: bool,
     /// `ottla.schema.validation` and the keys that begin with `confluent.`
     pub schema_validation: Option<SchemaValidation>,
     /// `local.retention.ms`, with -2 replaced by `retention.ms`. It only counts for tiered topics, and there with any `cleanup.policy`.
@@ -139,6 +141,7 @@ impl TopicConfig {
             min_insync_replicas: layers.min_insync_replicas(),
             unclean_leader_election: layers.get(topic::UNCLEAN_LEADER_ELECTION_ENABLE),
             durability: layers.get(topic::OTTLA_DURABILITY),
+            is_relayed: layers.get(topic::OTTLA_RELAY_ENABLE),
             schema_validation: SchemaValidation::resolve(layers),
             local_retention_ms: not_negative(time.local),
             local_retention_bytes: not_negative(size.local),

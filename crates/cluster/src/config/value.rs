@@ -6,6 +6,7 @@ use super::definition::{KeyDef, Scope, Type};
 use super::key::Value as _;
 use super::offset_reset::OffsetReset;
 use crate::topic_name::validate_topic_name;
+use crate::zones::parse_networks;
 
 /// The values that a key accepts, beyond its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +35,8 @@ pub enum Check {
     OffsetReset,
     /// A name that does not begin like those of internal topics.
     DeadLetterTopic,
+    /// Pairs of zone and network: `zone-a=10.0.0.0/20,zone-b=10.0.16.0/20`.
+    ZoneNetworks,
 }
 
 /// An invalid value of a key, or a key that does not exist.
@@ -87,6 +90,7 @@ impl KeyDef {
                 })?;
                 validate_topic_name(value).or_else(|why| self.require(false, value, || why))
             }
+            Check::ZoneNetworks => parse_networks(value).map(drop).or_else(|why| self.require(false, value, || why)),
             Check::HostCounts => {
                 parse_host_counts(value).map(drop).or_else(|why| self.require(false, value, || why))
             }

@@ -268,4 +268,5 @@ mod placement;
 mod random;
 mod reachability;
 mod reassignments;
+mod relay;
 mod stale_directories;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::super::Check::{Any, AtLeast};
+use super::super::Check::{Any, AtLeast, Between, ZoneNetworks};
 use super::super::Scope::{AllBrokers, ClusterWide, ReadOnly};
 use super::super::Status::{Honoured, NotUsed};
 use super::super::Type::{Boolean, Class, Int, List, Long, Text};
@@ -126,6 +126,18 @@ keys! {
     pub const NUM_REPLICA_FETCHERS: Key<i32> = KeyDef::new(
         "num.replica.fetchers", Int, Some("1"), ClusterWide, Any,
         NotUsed("a follower opens more connections to a leader automatically, for replicas that catch up and under a heavy load"),
+    );
+    pub const OTTLA_RACK_NETWORKS: Key<String> = KeyDef::new(
+        "ottla.rack.networks", Text, Some(""), ClusterWide, ZoneNetworks,
+        Honoured("The zones of clients by their addresses, such as `zone-a=10.0.0.0/20,zone-b=10.0.16.0/20`. A zone is a value of broker.rack, and may be listed several times. client.rack and `az=ZONE` in client.id take precedence."),
+    );
+    pub const OTTLA_RELAY_LINGER_MS: Key<i64> = KeyDef::new(
+        "ottla.relay.linger.ms", Int, Some("250"), ReadOnly, Between(10, 1000),
+        Honoured("How long an object of the relay gathers batches before it is uploaded, unless it reaches 8 MiB earlier."),
+    );
+    pub const OTTLA_RELAY_STORAGE: Key<Option<String>> = KeyDef::new(
+        "ottla.relay.storage", Text, None, ReadOnly, Any,
+        Honoured("The bucket through which relayed topics are sent, in the same forms as ottla.remote.storage, which is the default. All brokers need the same one. It may be in a single zone, since it never has the only copy of a record."),
     );
     pub const OTTLA_SLOW_BROKER_DETECTION_ENABLE: Key<bool> = KeyDef::new(
         "ottla.slow.broker.detection.enable", Boolean, Some("true"), AllBrokers, Any,

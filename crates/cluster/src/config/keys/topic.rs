@@ -134,6 +134,10 @@ keys! {
         "ottla.durability", Topic, &[same(broker::OTTLA_DURABILITY)],
         Honoured("When writes with acks=all are acknowledged. durable: when the records are on disk on all replicas in sync. replicated: when they are in the memory of all replicas in sync, as in Kafka. A power failure of one broker then loses nothing only if at least two replicas have to be in sync."),
     );
+    pub const OTTLA_RELAY_ENABLE: Key<bool> = KeyDef::new(
+        "ottla.relay.enable", Boolean, Some("false"), Topic, Any,
+        Honoured("Sends records to other zones through the bucket, and has clients write to a broker in their own zone. Acknowledgements take longer. Every broker needs broker.rack and a bucket."),
+    );
     pub const OTTLA_SCHEMA_VALIDATION: Key<String> = KeyDef::new(
         "ottla.schema.validation", Text, Some("none"), Topic, OneOf(&["none", "records"]),
         Honoured("records: values are validated as with confluent.value.schema.validation, and must also be decodable with their schemas; so must keys, with confluent.key.schema.validation. none: nothing is decoded."),
