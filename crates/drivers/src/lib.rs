@@ -9,6 +9,7 @@ pub mod markers;
 pub mod outcomes;
 pub mod placement;
 pub mod reconcile;
+pub mod relay_sweep;
 pub mod shard;
 mod store;
 pub mod tiering;

@@ -17,6 +17,7 @@ use crate::error::PartitionError;
 use crate::guard::SyncingGuard;
 use crate::observers::SyncObserver;
 use crate::partition::{Inner, Partition, SyncUrgency};
+use crate::relay::Relaying;
 use crate::transactions::VerificationGuard;
 use crate::wait::Waiter;
 
@@ -57,10 +58,11 @@ impl Inner {
         &mut self,
         header: &BatchHeader,
         error: PartitionError,
+        may_overtake: bool,
         now_ms: i64,
     ) -> PartitionError {
         match error {
-            PartitionError::OutOfOrderSequence(_) if self.refused.are_recent(now_ms) => {
+            PartitionError::OutOfOrderSequence(_) if may_overtake || self.refused.are_recent(now_ms) => {
                 self.core.slot.check_room().err().unwrap_or(PartitionError::NotLeader)
             }
             PartitionError::NoSpace
@@ -144,7 +146,8 @@ impl Partition {
         if self.state().log(&mut inner, now_ms)?.end_offset() != offset {
             return Ok(None);
         }
-        self.append(&mut inner, header, payload, Acks::All, None, now_ms).map(Some)
+        let (mut appender, epoch) = self.appender(&mut inner, Acks::All, now_ms)?;
+        appender.append(header, payload, epoch, Acks::All, None, now_ms).map(Some)
     }
 
     /// [`Partition::append_as_leader`] or [`Partition::append_transactional`], whichever the batch needs. Requests its sync of `syncs`.
@@ -160,18 +163,40 @@ impl Partition {
         guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
+        self.append_relaying(syncs, (header, payload), acks, guard, Relaying::default(), now_ms)
+    }
+
+    /// [`Partition::append_in`] for a batch that may have come through the relay, or may go through it.
+    ///
+    /// # Errors
+    /// As that.
+    pub fn append_relaying(
+        self: &Arc<Self>,
+        syncs: &dyn SyncObserver,
+        (header, payload): (&BatchHeader, &[u8]),
+        acks: Acks,
+        guard: Option<VerificationGuard>,
+        relaying: Relaying<'_>,
+        now_ms: i64,
+    ) -> Result<Appended, PartitionError> {
         let is_transactional = header.attributes.is_transactional();
         if header.attributes.is_control() || is_transactional && header.producer_id.0 < 0 {
             return Err(PartitionError::InvalidTxnState("the batch is not part of a transaction".to_owned()));
         }
         let acks = if is_transactional { Acks::All } else { acks };
         let mut inner = self.lock_syncing_in(syncs);
-        match self.append(&mut inner, header, payload, acks, guard, now_ms) {
+        let may_overtake = inner.may_overtake(header, &relaying, now_ms);
+        let appended = self.appender(&mut inner, acks, now_ms).and_then(|(mut appender, epoch)| {
+            appender.may_overtake = may_overtake;
+            appender.append(header, payload, epoch, acks, guard, now_ms)
+        });
+        match appended {
             Ok(appended) => {
+                inner.note_relayed((header, payload), &appended, relaying.transport);
                 inner.refused.forget(header.producer_id);
                 Ok(appended)
             }
-            Err(error) => Err(inner.error_after_refusal(header, error, now_ms)),
+            Err(error) => Err(inner.error_after_refusal(header, error, may_overtake, now_ms)),
         }
     }
 
@@ -189,19 +214,17 @@ impl Partition {
         }
     }
 
-    fn append(
-        self: &Arc<Self>,
-        inner: &mut SyncingGuard<'_>,
-        header: &BatchHeader,
-        payload: &[u8],
+    /// Checks that this replica may append, and opens the log. Also returns the leader epoch.
+    fn appender<'a>(
+        self: &'a Arc<Self>,
+        inner: &'a mut SyncingGuard<'_>,
         acks: Acks,
-        guard: Option<VerificationGuard>,
         now_ms: i64,
-    ) -> Result<Appended, PartitionError> {
+    ) -> Result<(Appender<'a>, LeaderEpoch), PartitionError> {
         let epoch = inner.core.check_appending(acks)?;
         self.begin_writing(inner, epoch, now_ms)?;
         self.state().log(inner, now_ms)?;
-        Appender::of(self.context(), inner).append(header, payload, epoch, acks, guard, now_ms)
+        Ok((Appender::of(self.context(), inner), epoch))
     }
 
     /// A future that is ready when the high watermark reaches `appended.next_offset`, or when this replica no longer leads.

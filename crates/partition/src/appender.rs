@@ -26,6 +26,8 @@ pub(crate) struct Appender<'a> {
     refused: &'a RefusedBatches,
     pub(crate) markers: &'a RecentMarkers,
     sync: SyncRequest<'a>,
+    /// Whether an earlier batch of the producer may still be on its way through an entry of the relay.
+    pub(crate) may_overtake: bool,
 }
 
 impl<'a> Appender<'a> {
@@ -38,6 +40,7 @@ impl<'a> Appender<'a> {
             refused: &inner.refused,
             markers: &inner.markers,
             sync,
+            may_overtake: false,
         }
     }
 
@@ -51,7 +54,7 @@ impl<'a> Appender<'a> {
         guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, PartitionError> {
-        let is_behind_refused = self.refused.is_behind(header, now_ms);
+        let is_behind_refused = self.may_overtake || self.refused.is_behind(header, now_ms);
         let log = self.core.slot.usable_log()?;
         let log_start_offset = log.log_start_offset();
         if header.producer_id != ProducerId::NONE

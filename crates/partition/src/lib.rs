@@ -32,6 +32,7 @@ pub mod observers;
 pub mod partition;
 pub mod read;
 mod refused_batches;
+pub mod relay;
 pub mod repair;
 mod replica_core;
 pub mod replicate;

@@ -19,6 +19,7 @@ use crate::error::PartitionError;
 use crate::flush::Flushing;
 use crate::observers::Observers;
 use crate::refused_batches::RefusedBatches;
+use crate::relay::RelayState;
 use crate::replica_core::ReplicaCore;
 use crate::replicate::Ticks;
 use crate::scrutiny::Readers;
@@ -157,6 +158,8 @@ pub(crate) struct Inner {
     pub(crate) throttling: Throttling,
     /// `None` unless the topic is tiered.
     pub(crate) tiering: Option<Box<Tiering>>,
+    /// `None` unless the topic is relayed, or has been.
+    pub(crate) relay: Option<Box<RelayState>>,
 }
 
 impl fmt::Debug for Partition {
@@ -199,6 +202,7 @@ impl Partition {
             compaction: CompactionProgress::default(),
             throttling: Throttling::default(),
             tiering: None,
+            relay: None,
         };
         Arc::new_cyclic(|partition| Self {
             context: PartitionContext::new(key, observers, partition.clone()),

@@ -1,6 +1,7 @@
 //! Remembers batches that were refused with an error after which their producers retry. An idempotent producer has more batches in
 //! flight behind such a one. If those were appended first, the refused batch would look like a duplicate when it comes again, and
-//! its producer would believe that it was written.
+//! its producer would believe that it was written. An entry of the relay treats the batches that it has forwarded alike, until the leader
+//! has acknowledged them.
 
 use std::collections::BTreeMap;
 
@@ -69,6 +70,15 @@ impl RefusedBatches {
         }
         let (epoch, sequence) = (header.producer_epoch, header.base_sequence);
         self.awaited.insert(id, AwaitedBatch { at_ms: now_ms, epoch, sequence });
+    }
+
+    /// Records that the leader has acknowledged a batch which this replica has forwarded, so that the next one is missing now.
+    pub(crate) fn await_successor(&mut self, header: &BatchHeader, now_ms: i64) {
+        let sequence = header.base_sequence.wrapping_add(header.records_count) & i32::MAX;
+        let awaited = self.awaited.get_mut(&header.producer_id.0);
+        if let Some(awaited) = awaited.filter(|awaited| awaited.epoch == header.producer_epoch) {
+            (awaited.sequence, awaited.at_ms) = (sequence.max(awaited.sequence), now_ms);
+        }
     }
 
     /// Whether an earlier batch of the same producer was refused, and has to come before this one.

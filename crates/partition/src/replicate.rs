@@ -6,6 +6,7 @@ use ottla_cluster::replica::{
     Action, BrokerStanding, CompactionReport, DurableReport, EpochEnd, FetchAnswer, FetchRefusal,
     FollowerFetch, Leadership, Objection, Proposal, ProposalAnswer, ProposalError, Replica, Serving,
 };
+use ottla_protocol::generated::fetch::RelayedBatch;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::LogSlice;
 use ottla_storage::producers::ProducerStates;
@@ -15,6 +16,7 @@ use crate::error::PartitionError;
 use crate::follow::epoch_end;
 use crate::partition::{Inner, Partition};
 use crate::read::ReadLimits;
+use crate::relay::{Delivery, RelayObject};
 use crate::sessions::throttle::{Throttling, Traffic};
 use crate::state_lock::StateLock;
 use crate::tiered::LeaderTiers;
@@ -57,6 +59,20 @@ pub struct FollowerRead {
     pub traffic: Traffic,
     /// Set if the batches are not in the page cache: the limit for such batches in one response.
     pub cold_bytes_max: Option<usize>,
+    /// Instead of `slice`: references to batches that the follower has loaded from the bucket.
+    pub references: Vec<RelayedBatch>,
+    /// The size of these batches.
+    pub referenced_bytes: usize,
+    /// Set if the follower gets the next batch only when this object is settled.
+    pub awaited: Option<Arc<RelayObject>>,
+    /// Whether the partition is relayed, so that its followers serve consumers.
+    pub is_relayed: bool,
+}
+
+impl FollowerRead {
+    pub(crate) fn has_batches(&self) -> bool {
+        self.slice.is_some() || !self.references.is_empty()
+    }
 }
 
 /// Whether a follower's read may return batches.
@@ -261,18 +277,28 @@ impl LeaderSide<'_> {
         // A follower that throttles itself may ask for less than a batch. It would get nothing while other partitions are busy.
         let at_least_one_batch = limits.at_least_one_batch
             || (inner.throttling.has_listed_followers && inner.is_catching_up(fetch));
-        let (log, replica) = self.state.log_and_replica(&mut inner, now.wall_ms)?;
-        let high_watermark = replica.high_watermark();
-        let removal_offset = offset_for_followers(log);
         let is_held = match with_batches {
             WithBatches::Never => true,
             WithBatches::UnlessThrottled => traffic == Traffic::Throttled,
             WithBatches::Always => false,
         };
-        let slice = if diverging.is_some() || fetch.offset >= end || is_held {
+        let (mut references, mut referenced_bytes, mut awaited, mut until) =
+            (Vec::new(), 0, None, fetch.offset);
+        if diverging.is_none() && !is_held {
+            match inner.delivery_to(fetch, end) {
+                Delivery::Direct(end) => until = end,
+                Delivery::References(batches, bytes) => (references, referenced_bytes) = (batches, bytes),
+                Delivery::After(object) => awaited = Some(object),
+            }
+        }
+        let is_relayed = inner.is_relayed();
+        let (log, replica) = self.state.log_and_replica(&mut inner, now.wall_ms)?;
+        let high_watermark = replica.high_watermark();
+        let removal_offset = offset_for_followers(log);
+        let slice = if fetch.offset >= until {
             None
         } else {
-            match log.reader().read_for_follower(fetch.offset, end, limits.max_bytes, at_least_one_batch) {
+            match log.reader().read_for_follower(fetch.offset, until, limits.max_bytes, at_least_one_batch) {
                 Ok(slice) => Some(slice).filter(|slice| slice.len_bytes() > 0),
                 Err(error) => {
                     drop(inner);
@@ -308,6 +334,10 @@ impl LeaderSide<'_> {
             start_producers,
             traffic,
             cold_bytes_max,
+            references,
+            referenced_bytes,
+            awaited,
+            is_relayed,
         })
     }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use ottla_cluster::image::{CopyStage, MinInsync, PartitionImage, PartitionTier, TopicImage};
 use ottla_cluster::replica::{Following, Leadership};
-use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_cluster::zones::RelayRoute;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::log::CopyState;
 
 use crate::partition::{Partition, TopicSettings};
@@ -32,6 +33,8 @@ pub struct ReplicaSpec {
     pub is_only_replica: bool,
     /// The replication throttles that apply.
     pub throttling: Throttling,
+    /// `None` unless the topic is relayed and this replica is in sync.
+    pub relay: Option<RelayRoute>,
     /// Whether it leads or follows.
     pub role: Role,
 }
@@ -57,7 +60,7 @@ pub struct Applied {
 }
 
 impl ReplicaSpec {
-    /// The replica on broker `me` of the partition with this index and image.
+    /// The replica on broker `me` of the partition with this index and image, without the relay.
     #[must_use]
     pub fn of(
         me: BrokerId,
@@ -90,12 +93,21 @@ impl ReplicaSpec {
             is_eligible: partition.eligible.contains(&me),
             is_only_replica: partition.replicas == [me],
             throttling,
+            relay: None,
             role,
         }
     }
 }
 
 impl Role {
+    fn epoch(&self) -> LeaderEpoch {
+        match self {
+            Self::Leader(leadership) => leadership.epoch,
+            Self::Follower(following) | Self::DamagedFollower(following) => following.epoch,
+            Self::Leaderless => LeaderEpoch::NONE,
+        }
+    }
+
     /// The leadership that the replica follows.
     #[must_use]
     pub fn following(&self) -> Option<Following> {
@@ -121,6 +133,7 @@ impl Partition {
             is_eligible,
             is_only_replica,
             throttling,
+            relay,
             role,
         } = spec;
         let (followed, was_throttled) = {
@@ -131,6 +144,7 @@ impl Partition {
             (inner.lacks_replicas, inner.is_eligible) = (lacks_replicas, is_eligible);
             inner.is_only_replica = is_only_replica;
             inner.is_in_sync = is_in_sync;
+            inner.set_relay(relay, role.epoch(), now_ms);
             (
                 inner.core.replica.following(),
                 inner.set_throttling(throttling).as_follower == Traffic::Throttled,
@@ -162,6 +176,7 @@ impl Partition {
             is_eligible: inner.is_eligible,
             is_only_replica: inner.is_only_replica,
             throttling: inner.throttling,
+            relay: inner.relay.as_ref().and_then(|relay| relay.route.clone()),
             role: leader.or(inner.core.replica.following().map(Role::Follower)).unwrap_or(Role::Leaderless),
         }
     }

@@ -44,7 +44,9 @@ pub use transactions::{Aborted, Crossing, Ending};
 
 pub const FORMAT_VERSION: u16 = 1;
 
-fn checksum(bytes: &[u8]) -> u32 {
+/// CRC-32C.
+#[must_use]
+pub fn checksum(bytes: &[u8]) -> u32 {
     crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
 }
 

@@ -10,6 +10,7 @@ use ottla_cluster::config::keys::broker::CORDONED_LOG_DIRS;
 use ottla_cluster::config::{ConfigMap, TopicConfig};
 use ottla_cluster::features::OTTLA_FEATURE;
 use ottla_cluster::image::{MetadataDelta, MetadataImage, Resource, TopicImage};
+use ottla_cluster::zones::RelayRoute;
 use ottla_partition::spec::ReplicaSpec;
 use ottla_partition::{Partition, PartitionKey, TopicSettings};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
@@ -171,7 +172,8 @@ fn reconcile_topic(
         let throttling = throttles.of(index, partition);
         let spec =
             ReplicaSpec::of(view.me, topic, (index, partition), settings.clone(), min_insync, throttling);
-        apply(host, replica, spec);
+        let relay = config.is_relayed.then(|| RelayRoute::of(view.image, view.me, partition)).flatten();
+        apply(host, replica, ReplicaSpec { relay, ..spec });
     }
     host.publish(ReconciledTopic {
         image: topic,

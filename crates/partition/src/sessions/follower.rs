@@ -620,6 +620,11 @@ impl FollowerSession {
     ) {
         let Some(entry) = self.followed.get_mut(&key) else { return };
         let Some((asked, _)) = entry.asked.filter(|(_, asked_in)| *asked_in <= number) else { return };
+        if !data.relayed_batches.is_empty() {
+            // The driver lacks their object. The leader answers a repeated request with the batches themselves.
+            self.changed.insert(key);
+            return;
+        }
         let (bytes, high_watermark) = (records_of(data).len(), Offset(data.high_watermark));
         entry.leaders_high_watermark = (data.error_code == 0).then_some(high_watermark);
         if entry.is_bounds_only && bytes == 0 && data.error_code == 0 && asked.offset < high_watermark {

@@ -341,24 +341,34 @@ impl SessionState {
             self.allowance.release(number);
         }
         match read {
-            Ok(read) => {
+            Ok(mut read) => {
                 // A follower whose log diverges, or that got records, sends another request for the partition.
-                let asks_again = read.diverging.is_some() || read.slice.is_some() || slot.is_bounds_only;
+                let asks_again = read.diverging.is_some() || read.has_batches() || slot.is_bounds_only;
+                let (serves_consumers, awaited) =
+                    (self.serves_consumers || read.is_relayed, read.awaited.take());
                 let (start, high_watermark) = (read.log_start_offset, read.high_watermark);
                 self.allowance.spend(read.traffic, read.slice.as_ref().map_or(0, LogSlice::len_bytes), 0);
-                answers.read(slot, read, self.serves_consumers);
+                answers.read(slot, read, serves_consumers);
                 if !asks_again && let Ok(partition) = &slot.partition {
                     if is_held {
                         partition.as_leader().watch_held(start, &slot.fetch, reading.ready_list, number);
                     } else {
                         let (from, epoch) = (slot.fetch.offset, slot.fetch.leader_epoch);
-                        partition.as_leader().watch_bounds((start, from), epoch, reading.ready_list, number);
-                        if self.serves_consumers && high_watermark < from {
+                        match awaited {
+                            Some(object) => object.watch(reading.ready_list, number),
+                            None => partition.as_leader().watch_bounds(
+                                (start, from),
+                                epoch,
+                                reading.ready_list,
+                                number,
+                            ),
+                        }
+                        if serves_consumers && high_watermark < from {
                             partition.watch_high_watermark(high_watermark, reading.ready_list, number);
                         }
                     }
                 }
-                if self.serves_consumers {
+                if serves_consumers {
                     slot.awaits_request = asks_again;
                 } else if !slot.is_behind {
                     slot.is_behind = true;
@@ -448,11 +458,11 @@ impl Answers {
         let has_news =
             slot.told.is_none_or(|told| told.0 != bounds.0 || (serves_consumers && told != bounds))
                 || slot.told_removal_offset != read.removal_offset;
-        if read.slice.is_none() && read.diverging.is_none() && !has_news {
+        if !read.has_batches() && read.diverging.is_none() && !has_news {
             return;
         }
         let (records, slice) = read.slice.map_or((Records::Spliced(0), None), LogSlice::into_records);
-        self.bytes += records.size_bytes();
+        self.bytes += records.size_bytes() + read.referenced_bytes;
         self.slices.extend(slice);
         if let Some(bytes_max) = read.cold_bytes_max {
             self.cold.bytes += records.size_bytes();
@@ -467,7 +477,7 @@ impl Answers {
         self.push(slot, |data| {
             data.high_watermark = read.high_watermark.0;
             tell_starts(data, read.log_start_offset, read.tiers);
-            data.records = records;
+            (data.records, data.relayed_batches) = (records, read.references);
             data.removal_offset = read.removal_offset.map_or(-1, |offset| offset.0);
             data.start_producers = start_producers.into();
             if let Some(at) = read.diverging {
