@@ -16,6 +16,8 @@ use crate::platform;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a command that is finished waits for a reader that has never read anything.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// Tokio rounds each sleep up to this.
+const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 
 pub(super) struct RecordOutput<'a> {
     out: &'a mut OutputWriter,
@@ -94,7 +96,13 @@ impl<'a> RecordOutput<'a> {
 
 /// Waits before the pipe is checked again. No event tells that it has been read, so the pauses grow with the waiting time.
 pub(super) async fn pause(waiting_since: Instant) {
-    tokio::time::sleep((waiting_since.elapsed() / 8).min(LOOK_EVERY)).await;
+    let waited = waiting_since.elapsed();
+    if waited < TIMER_RESOLUTION {
+        // A fast reader empties a pipe in microseconds. Only this command's own thread is blocked, not the client's tasks.
+        std::thread::sleep(waited / 8);
+    } else {
+        tokio::time::sleep((waited / 8).min(LOOK_EVERY)).await;
+    }
 }
 
 /// Whether to stop waiting for a reader that may itself be waiting for this command to exit. Reports the omission if so.
