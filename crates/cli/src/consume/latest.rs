@@ -105,8 +105,7 @@ impl Latest {
                 equal_keys::decode(of_topic, decoder).await;
             }
         }
-        let position = |kept: &Kept| (kept.record.partition(), kept.record.offset());
-        records.sort_unstable_by(|a, b| a.key().cmp(&b.key()).then_with(|| position(b).cmp(&position(a))));
+        let mut records = sorted_by_key(records);
         records.dedup_by(|a, b| a == b);
         if self.without_key > 0 {
             let records = counted(count_text(self.without_key), "record");
@@ -130,11 +129,25 @@ impl Latest {
         }
         records
             .retain(|record| self.truncations.get(record.topic()).is_none_or(|last| !precedes(record, last)));
-        records.sort_unstable_by(|a, b| {
-            (a.topic(), a.partition(), a.offset()).cmp(&(b.topic(), b.partition(), b.offset()))
-        });
+        records.sort_unstable_by(|a, b| a.topic().cmp(b.topic()));
+        for of_topic in records.chunk_by_mut(|a, b| a.topic() == b.topic()) {
+            of_topic.sort_by_cached_key(|record| (record.partition(), record.offset()));
+        }
         records
     }
+}
+
+/// Sorts by key, and then by descending partition and offset. Each record has its own allocations, so the keys are collected first:
+/// comparing the records themselves would miss the processor's cache several times.
+fn sorted_by_key(records: Vec<Kept>) -> Vec<Kept> {
+    let position = |kept: &Kept| Reverse((kept.record.partition(), kept.record.offset()));
+    let mut keys =
+        Vec::from_iter(records.iter().enumerate().map(|(index, kept)| (kept.key(), position(kept), index)));
+    keys.sort_unstable();
+    let order = Vec::from_iter(keys.iter().map(|(.., index)| *index));
+    drop(keys);
+    let mut records = Vec::from_iter(records.into_iter().map(Some));
+    order.into_iter().filter_map(|index| records[index].take()).collect()
 }
 
 /// Keeps the record with the highest timestamp of each key. The records must be sorted by key.
