@@ -48,6 +48,8 @@ pub use transaction::{abort_cause, until_visible};
 const BUFFER_BYTES_MIN: usize = 32 << 20;
 /// Maximum number of outstanding acknowledgements.
 const DELIVERIES_MAX: usize = 100_000;
+/// Memory for records that have been checked and wait to be sent. Further ones are parsed twice.
+const CHECKED_BYTES_MAX: usize = 128 << 20;
 /// So much of a pause is made up for by a higher rate.
 const RATE_BURST: Duration = Duration::from_millis(100);
 /// How long a signal still leaves for acknowledgements that are about to arrive.
@@ -326,7 +328,7 @@ async fn send_all(
         remark("Enter one record per line, and press Ctrl-D to finish.");
     }
     let mut checks = Checks::new(args, &session.client);
-    check_files(args, &mut checks).await?;
+    let mut checked = check_files(args, &mut checks).await?.into_iter();
     let progress = Progress::of_files(&args.files);
     let mut progress = if args.verbose { progress.beside_data() } else { progress };
     let mut limiter = args.rate.map(RateLimiter::new);
@@ -335,13 +337,14 @@ async fn send_all(
             let value = input.whole().await?;
             progress.add(value.len() as u64);
             let parsed = ParsedRecord { value: Some(value), ..ParsedRecord::default() };
+            let parsed = prepare(args, parsed).with_context(|| input.name().to_owned())?;
             send(args, producer, parsed, &mut checks, deliveries, session)
                 .await
                 .with_context(|| input.name().to_owned())?;
             continue;
         }
         let mut lines = input.lines(args.exact).await?;
-        let mut json = JsonReader::default();
+        let (mut json, mut checked) = (JsonReader::default(), checked.next().unwrap_or_default());
         loop {
             let is_more = tokio::select! {
                 biased;
@@ -354,7 +357,12 @@ async fn send_all(
             }
             progress.add(lines.take_read_bytes());
             let where_from = || location(&lines);
-            let Some(parsed) = read(args, &mut json, &lines).with_context(where_from)? else { continue };
+            let parsed = if checked.is_empty() {
+                read(args, &mut json, &lines).with_context(where_from)?
+            } else {
+                checked.pop_front_if(|(line, _)| *line == lines.number()).map(|(_, parsed)| parsed)
+            };
+            let Some(parsed) = parsed else { continue };
             if let Some(limiter) = &mut limiter {
                 limiter.wait().await;
             }
@@ -368,21 +376,32 @@ async fn send_all(
 
 /// Checks input that can be read twice before any of it is sent. Plain lines that are not decoded can only be refused if they are
 /// damaged, and a transaction is aborted anyway.
-async fn check_files(args: &ProduceArgs, checks: &mut Checks<'_>) -> Result<()> {
+///
+/// Returns the first records of each input, with the numbers of their last lines, so that their JSON is not parsed again.
+async fn check_files(
+    args: &ProduceArgs,
+    checks: &mut Checks<'_>,
+) -> Result<Vec<VecDeque<(u64, ParsedRecord)>>> {
     let is_structured = args.json || args.key_separator.is_some() || args.encoding.has_value();
     let stdin = platform::stdin_file()
         .ok()
         .filter(|it| args.files.is_empty() && it.metadata().is_ok_and(|it| it.is_file()));
     if args.whole || args.transaction || stdin.is_none() && !input::are_regular_files(&args.files) {
-        return Ok(());
+        return Ok(Vec::new());
     }
+    let mut inputs = Vec::new();
+    let mut room_bytes = if args.json || args.encoding.has_value() { CHECKED_BYTES_MAX } else { 0 };
     let start = stdin.as_ref().map(|mut file| file.stream_position()).transpose()?;
     for input in Input::open(&args.files)? {
         let (mut lines, mut json) = (input.lines(args.exact).await?, JsonReader::default());
+        let checked = inputs.push_mut(VecDeque::new());
         while lines.advance().await? && (is_structured || lines.is_text()) {
             let where_from = || format!("nothing was sent: {}", location(&lines));
-            if let Some(mut parsed) = read(args, &mut json, &lines).with_context(where_from)? {
-                prepare(args, &mut parsed, checks).await.with_context(where_from)?;
+            let Some(parsed) = read(args, &mut json, &lines).with_context(where_from)? else { continue };
+            checks.before_send(&parsed).await.with_context(where_from)?;
+            room_bytes = room_bytes.saturating_sub(memory_bytes(&parsed));
+            if room_bytes > 0 {
+                checked.push_back((lines.number(), parsed));
             }
         }
         json.end(&lines)?;
@@ -390,7 +409,14 @@ async fn check_files(args: &ProduceArgs, checks: &mut Checks<'_>) -> Result<()> 
     if let Some((mut file, start)) = stdin.zip(start) {
         file.seek(SeekFrom::Start(start))?;
     }
-    Ok(())
+    Ok(inputs)
+}
+
+fn memory_bytes(record: &ParsedRecord) -> usize {
+    let size = |part: &Option<Vec<u8>>| size_of_val(part) + part.as_ref().map_or(0, Vec::capacity);
+    let headers =
+        record.headers.iter().map(|(name, value)| size_of_val(name) + name.capacity() + size(value));
+    size_of_val(record) + size(&record.key) + size(&record.value) + headers.sum::<usize>()
 }
 
 fn location(lines: &Lines) -> String {
@@ -407,18 +433,18 @@ fn read(args: &ProduceArgs, json: &mut JsonReader, lines: &Lines) -> Result<Opti
     if let Some(parsed) = parsed.as_ref().filter(|_| !args.exact) {
         damage::check(args, lines.line(), parsed)?;
     }
-    Ok(parsed)
+    parsed.map(|parsed| prepare(args, parsed)).transpose()
 }
 
-/// Applies the options to a record, and checks the result.
-async fn prepare(args: &ProduceArgs, parsed: &mut ParsedRecord, checks: &mut Checks<'_>) -> Result<()> {
+/// Applies the options to a record.
+fn prepare(args: &ProduceArgs, mut parsed: ParsedRecord) -> Result<ParsedRecord> {
     if args.tombstones && parsed.value.as_ref().is_some_and(Vec::is_empty) {
         parsed.value = None;
     }
     parsed.key = args.key.clone().map(String::into_bytes).or(parsed.key.take());
-    args.encoding.encode(parsed)?;
+    args.encoding.encode(&mut parsed)?;
     parsed.partition.take_if(|_| args.partitioner.is_some() || args.partition.is_some());
-    checks.before_send(parsed).await
+    Ok(parsed)
 }
 
 /// Limits the number of records per second, evenly.
@@ -470,12 +496,12 @@ fn parse(args: &ProduceArgs, line: &[u8]) -> Result<ParsedRecord> {
 async fn send(
     args: &ProduceArgs,
     producer: &impl SendRecord,
-    mut parsed: ParsedRecord,
+    parsed: ParsedRecord,
     checks: &mut Checks<'_>,
     deliveries: &mut Deliveries,
     session: &mut Session,
 ) -> Result<()> {
-    prepare(args, &mut parsed, checks).await?;
+    checks.before_send(&parsed).await?;
     if deliveries.is_unconfirmed
         && let Some(refusal) = checks.certain_refusal(&parsed).await
     {

@@ -106,6 +106,20 @@ fn a_file_is_checked_before_its_first_record_is_sent() {
 }
 
 #[test]
+fn checked_files_are_sent_once_and_in_order_even_if_they_do_not_fit_in_memory() {
+    let broker = Broker::start_default();
+    run(&broker, "topic create t --partitions 1", "", 0);
+    let indented = |n: usize, value: &str| format!("{{\n \"key\": \"{n}\",\n \"value\": [{value}]\n}}\n\n");
+    // The second file crosses the limit of 128 MiB.
+    let files = [(0..2, 0), (2..142, 1_000_000), (142..144, 0)]
+        .map(|(keys, bytes)| file(&keys.map(|n| indented(n, &" ".repeat(bytes))).collect::<String>()));
+    let paths = files.each_ref().map(|file| file.path().display().to_string()).join(" ");
+    run(&broker, &format!("produce t --json --compression zstd {paths}"), "", 0);
+    let keys = run(&broker, r"consume t --kcat-format %k\n", "", 0).0;
+    assert_eq!(Vec::from_iter(keys.lines()), Vec::from_iter((0..144).map(|n| n.to_string())));
+}
+
+#[test]
 fn tombstones_reach_the_partitions_of_their_keys() {
     let broker = Broker::start_default();
     let (known, custom) =
