@@ -22,7 +22,7 @@ from pathlib import Path
 TIMEOUT_S = 600
 SCHEMA = Path(__file__).resolve().parent.parent / "tables/order.avsc"
 NEW_TOPIC = "ottla topic create new-$TURN -p 4"
-NEW_SHARE_GROUP = "ottla config set group s-$TURN share.auto.offset.reset=earliest"
+NEW_SHARE_GROUP = "ottla config set group s-$TURN share.auto.offset.reset=earliest --yes"
 KCAT_ALL = "kcat -C -t orders -c $COUNT"
 KCAT_ONE = "kcat -C -t one -c 1"
 KCAT_WRITE = "kcat -P -t new-$TURN -X enable.idempotence=true"
