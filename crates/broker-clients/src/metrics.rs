@@ -7,14 +7,17 @@ pub mod disks;
 pub mod docs;
 pub mod exposition;
 pub mod groups;
+pub mod pipelines;
 pub mod refusals;
 pub mod registry;
+pub mod relay;
 pub mod selection;
 pub mod share;
 pub mod throttles;
 pub mod tiered_reads;
 pub mod tiering;
 pub mod transactions;
+pub mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
@@ -201,6 +204,8 @@ pub struct Metrics {
     pub throttles: throttles::ThrottleMetrics,
     pub tiering: tiering::TieringMetrics,
     pub tiered_reads: tiered_reads::TieredReadMetrics,
+    pub zones: zones::ZoneTraffic,
+    pub relay: relay::RelayMetrics,
     pub budgets: budgets::Budgets,
     pub refusals: refusals::Refusals,
     pub registry: registry::RegistryMetrics,
@@ -259,6 +264,8 @@ impl Metrics {
             throttles: throttles::ThrottleMetrics::default(),
             tiering: tiering::TieringMetrics::default(),
             tiered_reads: tiered_reads::TieredReadMetrics::default(),
+            zones: zones::ZoneTraffic::default(),
+            relay: relay::RelayMetrics::default(),
             budgets: budgets::Budgets::default(),
             refusals: refusals::Refusals::default(),
             registry: registry::RegistryMetrics::default(),

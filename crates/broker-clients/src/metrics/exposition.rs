@@ -71,6 +71,8 @@ impl Collector for BrokerCollector {
         )?;
         self.0.tiering.encode(e)?;
         self.0.tiered_reads.encode(e)?;
+        self.0.zones.encode(e)?;
+        self.0.relay.encode(e)?;
         self.0.registry.encode(e)?;
         super::transactions::encode(e, &self.0)?;
         if let Some(quorum) = look(&self.0.quorum) {

@@ -77,7 +77,7 @@ pub struct Entry<T> {
     owners: [u64; 2],
 }
 
-pub(super) struct Recent<T> {
+pub(crate) struct Recent<T> {
     /// By a keyed hash of the sender and what the entry is about, so that a lookup allocates nothing.
     entries: DashMap<u64, Entry<T>>,
     hasher: RandomState,
@@ -90,7 +90,7 @@ pub(super) struct Recent<T> {
 }
 
 impl<T> Recent<T> {
-    pub(super) fn new(count_max: usize) -> Self {
+    pub(crate) fn new(count_max: usize) -> Self {
         Self {
             entries: DashMap::new(),
             hasher: RandomState::new(),
@@ -102,7 +102,7 @@ impl<T> Recent<T> {
     }
 
     /// Changes the sender's entry about something, which is made by `new` if there is none. `None` if the table is full.
-    pub(super) fn note<R>(
+    pub(crate) fn note<R>(
         &self,
         sender: Sender<&str>,
         about: impl Hash,
@@ -125,7 +125,7 @@ impl<T> Recent<T> {
 
     /// If the table is full, forgets a part of it: first what is not `of_worth`, then of the clients with most entries, within those of the
     /// programs with most, and of those the oldest. Returns how many of worth that were.
-    pub(super) fn make_room(&self, now_ms: i64, of_worth: impl Fn(&T) -> bool) -> u64 {
+    pub(crate) fn make_room(&self, now_ms: i64, of_worth: impl Fn(&T) -> bool) -> u64 {
         let is_full = || self.count.load(Ordering::Relaxed) >= self.count_max;
         if !is_full() {
             return 0;
@@ -161,7 +161,7 @@ impl<T> Recent<T> {
         lost
     }
 
-    pub(super) fn retain(&self, is_kept: impl Fn(&Entry<T>) -> bool) {
+    pub(crate) fn retain(&self, is_kept: impl Fn(&Entry<T>) -> bool) {
         self.entries.retain(|_, entry| {
             let is_kept = is_kept(entry);
             self.count.fetch_sub(usize::from(!is_kept), Ordering::Relaxed);
@@ -170,19 +170,19 @@ impl<T> Recent<T> {
     }
 
     /// What `pick` makes of the entries, in no order. It must not use the table.
-    pub(super) fn find<R>(&self, mut pick: impl FnMut(&Entry<T>) -> Option<R>) -> Vec<R> {
+    pub(crate) fn find<R>(&self, mut pick: impl FnMut(&Entry<T>) -> Option<R>) -> Vec<R> {
         self.entries.iter().filter_map(|entry| pick(&entry)).collect()
     }
 
-    pub(super) fn lose(&self, now_ms: i64) {
+    pub(crate) fn lose(&self, now_ms: i64) {
         self.lost_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    pub(super) fn has_lost_since(&self, since_ms: i64) -> bool {
+    pub(crate) fn has_lost_since(&self, since_ms: i64) -> bool {
         self.lost_ms.load(Ordering::Relaxed) >= since_ms
     }
 
-    pub(super) fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> Level {
         Level::of(self.count.load(Ordering::Relaxed) as u64, self.count_max as u64)
     }
 }
