@@ -117,7 +117,7 @@ impl SharePartitions {
         if found.leader_epoch > epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        if found.leader_epoch == epoch && Arc::ptr_eq(&found.partition, partition) && !found.is_retired() {
+        if Arc::ptr_eq(&found.partition, partition) && found.is_led_in(epoch) && !found.is_retired() {
             return Ok(Some(found));
         }
         self.remove(&found);
@@ -157,9 +157,12 @@ impl SharePartitions {
         ids.iter().filter_map(|id| self.cached(group_id, *id)).for_each(|found| found.revalidate());
     }
 
-    /// Ends the locks of a member whose session has ended.
+    /// Ends the locks of a member whose session has ended, except in the partitions of its other sessions.
     pub fn release(&self, member: &Member) {
-        self.of_group(&member.group_id).iter().for_each(|deliveries| deliveries.release(&member.id));
+        let kept = self.sessions.partitions_of(&(member.group_id.clone(), member.id.clone()));
+        let all = self.of_group(&member.group_id);
+        let ended = all.iter().filter(|it| !kept.contains(&(it.key.topic_id, it.key.partition)));
+        ended.for_each(|deliveries| deliveries.release(&member.id));
     }
 
     /// The first of a group's partitions whose dead letters cannot be written.
@@ -178,7 +181,8 @@ impl SharePartitions {
         let all: Vec<_> = self.lock().values().flat_map(BTreeMap::values).cloned().collect();
         let (mut kept, mut locks) = (0, 0);
         for deliveries in &all {
-            let is_led = self.leader_epoch(&deliveries.partition) == Some(deliveries.leader_epoch);
+            let is_led =
+                self.leader_epoch(&deliveries.partition).is_some_and(|epoch| deliveries.is_led_in(epoch));
             match is_led.then(|| deliveries.sweep()).flatten() {
                 Some(locked) => (kept, locks) = (kept + 1, locks + locked),
                 None => self.remove(deliveries),

@@ -200,8 +200,15 @@ impl Deliveries {
         self.partition.watch_idle(reader.source, Offset(from), reader.until(), waiter).is_some()
     }
 
+    /// Whether the leadership in which these deliveries began lasts in `epoch`. A relayed partition begins an epoch with each change of its
+    /// ISR, which must not end the locks.
+    pub(super) fn is_led_in(&self, epoch: LeaderEpoch) -> bool {
+        epoch == self.leader_epoch || self.partition.has_led_since(self.leader_epoch)
+    }
+
     fn reader(&self, settings: &ShareSettings) -> LogReader<'_> {
-        let (partition, source) = (&self.partition, self.leader_epoch.into());
+        let current = self.partition.leader().map(|led| led.epoch).filter(|epoch| self.is_led_in(*epoch));
+        let (partition, source) = (&self.partition, current.unwrap_or(self.leader_epoch).into());
         LogReader { partition, source, is_read_committed: settings.is_read_committed }
     }
 

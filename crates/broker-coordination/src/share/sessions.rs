@@ -1,6 +1,6 @@
 //! Share sessions: which partitions a member fetches from this broker. A session ends with its connection, and the member's locks with it.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -89,10 +89,12 @@ pub struct SessionStep {
     pub added: Vec<PartitionId>,
 }
 
+/// The group, the member, and its entry of the relay. A member may fetch some partitions directly and others through several entries.
+type SessionKey = (Str, Str, Option<i32>);
+
 /// All share sessions of this broker.
 pub struct ShareSessions {
-    /// By group and member.
-    sessions: Mutex<HashMap<(Str, Str), Session>>,
+    sessions: Mutex<BTreeMap<SessionKey, Session>>,
     slots: Arc<Budget>,
     bytes: Arc<Budget>,
     metrics: Arc<Metrics>,
@@ -113,8 +115,8 @@ impl ShareSessions {
     /// # Errors
     /// SHARE_SESSION_NOT_FOUND, INVALID_SHARE_SESSION_EPOCH, SHARE_SESSION_LIMIT_REACHED: the client then opens a new one.
     pub fn advance(&self, request: SessionRequest<'_>) -> Result<SessionStep, ErrorCode> {
-        let SessionRequest { connection, group_id, member_id, epoch, mut named, forgotten } = request;
-        let key = (group_id.clone(), member_id.clone());
+        let SessionRequest { connection, group_id, member_id, mut epoch, mut named, mut forgotten } = request;
+        let key = (group_id.clone(), member_id.clone(), connection.forwarder());
         let mut sessions = self.lock();
         // A large request may be handled after its connection has ended. Nothing would end its session then.
         if connection.is_over() {
@@ -124,11 +126,19 @@ impl ShareSessions {
             let member = sessions.remove(&key).ok_or(ErrorCode::ShareSessionNotFound)?.member.clone();
             return Ok(SessionStep { member, partitions: Arc::default(), added: Vec::new() });
         }
+        // An entry of the relay keeps the client's session, and names all of its partitions here in each request.
+        if connection.forwarder().is_some() {
+            let session = sessions.get(&key);
+            epoch = session.map_or(OPENING_EPOCH, |session| session.next_epoch);
+            let wanted: BTreeSet<_> = named.iter().copied().collect();
+            forgotten =
+                session.map(|it| it.partitions.difference(&wanted).copied().collect()).unwrap_or_default();
+        }
         if epoch == OPENING_EPOCH {
             sessions.remove(&key);
             let session =
                 self.open(connection, group_id, member_id).ok_or_else(|| self.refuse(connection))?;
-            sessions.insert((session.member.group_id.clone(), session.member.id.clone()), session);
+            sessions.insert((session.member.group_id.clone(), session.member.id.clone(), key.2), session);
         }
         let session = sessions.get_mut(&key).ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch != session.next_epoch {
@@ -187,20 +197,25 @@ impl ShareSessions {
     /// Ends the sessions of a connection that has closed, and returns their members.
     pub fn close(&self, connection: &ConnectionInfo) -> Vec<Arc<Member>> {
         let mut sessions = self.lock();
-        let ended = sessions.extract_if(|_, session| session.connection_id == connection.id());
+        let ended = sessions.extract_if(.., |_, session| session.connection_id == connection.id());
         ended.map(|(_, session)| session.member.clone()).collect()
     }
 
-    /// What the session of a group's member fetches; nothing if it has none.
-    pub fn partitions_of(&self, member: &(Str, Str)) -> Arc<BTreeSet<PartitionId>> {
-        self.lock().get(member).map(|session| session.partitions.clone()).unwrap_or_default()
+    /// What the sessions of a group's member fetch; nothing if it has none.
+    pub fn partitions_of(&self, (group_id, member_id): &(Str, Str)) -> BTreeSet<PartitionId> {
+        let key = |entry| (group_id.clone(), member_id.clone(), entry);
+        let sessions = self.lock();
+        sessions
+            .range(key(None)..=key(Some(i32::MAX)))
+            .flat_map(|(_, it)| it.partitions.iter().copied())
+            .collect()
     }
 
     pub fn count(&self) -> usize {
         self.lock().len()
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<(Str, Str), Session>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SessionKey, Session>> {
         self.sessions.lock().expect("no code panics while it holds the share sessions")
     }
 }

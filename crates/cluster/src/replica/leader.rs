@@ -215,10 +215,6 @@ impl LeaderState {
         &self.leadership
     }
 
-    pub(super) fn epoch_start(&self) -> Offset {
-        self.epoch_start
-    }
-
     /// Sets the log's end once the log has been opened.
     pub(super) fn begin_at(&mut self, epoch_start: Offset) {
         self.epoch_start = epoch_start;

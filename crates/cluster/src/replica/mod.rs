@@ -277,7 +277,7 @@ impl Replica {
     #[must_use]
     pub fn is_high_watermark_settled(&self) -> bool {
         match &self.role {
-            Role::Leader(state) => self.high_watermark >= state.epoch_start(),
+            Role::Leader(_) => self.high_watermark >= self.inherited_end,
             Role::Idle | Role::Follower(_) => false,
         }
     }

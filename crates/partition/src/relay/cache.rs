@@ -67,11 +67,17 @@ fn payload_range(header: &[u8], position: i32) -> Option<Range<usize>> {
     Some(start..start + size_bytes - HEADER_BYTES)
 }
 
-/// The batch with this header in the object of an entry, which stores each payload behind its header.
+/// The range of the batch with this header in the object of an entry, which stores each payload behind its header.
+#[must_use]
+pub fn batch_range(header: &[u8], position: i32) -> Option<Range<usize>> {
+    let payload = payload_range(header, position)?;
+    Some(payload.start.checked_sub(HEADER_BYTES)?..payload.end)
+}
+
+/// The batch in the [`batch_range`] of an object, if it has this header.
 #[must_use]
 pub fn whole_batch(contents: &Bytes, header: &[u8], position: i32) -> Option<Bytes> {
-    let payload = payload_range(header, position)?;
-    let range = payload.start.checked_sub(HEADER_BYTES)?..payload.end;
+    let range = batch_range(header, position)?;
     contents.get(range.clone())?.starts_with(header).then(|| contents.slice(range))
 }
 

@@ -7,6 +7,7 @@
 //! The driver calls [`Gatherer::take_uploads`] at [`Gatherer::due_ms`], and [`Gatherer::finish`] for each upload within [`DEADLINE_MS`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -45,7 +46,28 @@ pub struct Placed {
     /// Where its payload is.
     pub location: Location,
     /// The object's contents, once it is closed. An entry sends the batch from there if the leader does not get the object.
-    pub contents: Arc<OnceLock<Bytes>>,
+    pub contents: Arc<Contents>,
+}
+
+/// The bytes of an object. They count towards the gatherer's limit until the last batch in them has been forwarded.
+#[derive(Debug)]
+pub struct Contents {
+    bytes: OnceLock<Bytes>,
+    held_bytes: Arc<AtomicUsize>,
+}
+
+impl Contents {
+    /// `None` until the object is closed.
+    #[must_use]
+    pub fn get(&self) -> Option<&Bytes> {
+        self.bytes.get()
+    }
+}
+
+impl Drop for Contents {
+    fn drop(&mut self) {
+        self.held_bytes.fetch_sub(self.get().map_or(0, Bytes::len), Ordering::Relaxed);
+    }
 }
 
 /// A closed object that the driver has to upload, and then have its receivers load.
@@ -61,13 +83,14 @@ pub struct Upload {
     pub is_needed_here: bool,
     /// Whether it has no batches, and only tests the relay after a failure.
     pub is_probe: bool,
+    _held: Option<Arc<Contents>>,
 }
 
 #[derive(Debug)]
 struct OpenObject {
     object: Arc<RelayObject>,
     bytes: Vec<u8>,
-    contents: Arc<OnceLock<Bytes>>,
+    contents: Arc<Contents>,
     closes_ms: i64,
     /// The bytes between zones that it saves.
     saving: usize,
@@ -97,9 +120,9 @@ enum FaultState {
 pub struct Gatherer {
     me: BrokerId,
     linger_ms: i64,
-    /// Limit and size of the objects that are not settled.
+    /// Limit and size of the open object and of all [`Contents`].
     bytes_max: usize,
-    held_bytes: usize,
+    held_bytes: Arc<AtomicUsize>,
     next_id: u128,
     open: Option<OpenObject>,
     uploads: Vec<Upload>,
@@ -124,7 +147,7 @@ impl Gatherer {
             me,
             linger_ms,
             bytes_max,
-            held_bytes: 0,
+            held_bytes: Arc::default(),
             next_id: u128::from(nonce) << 64,
             open: None,
             uploads: Vec::new(),
@@ -163,14 +186,14 @@ impl Gatherer {
             payload.len().saturating_sub(REFERENCE_BYTES) * (receivers.len() + usize::from(is_entry));
         if receivers.is_empty()
             || !self.is_heavy(saving, receivers.len(), now_ms)
-            || self.held_bytes + size_bytes > self.bytes_max
+            || self.held_bytes.load(Ordering::Relaxed) + size_bytes > self.bytes_max
         {
             return None;
         }
         let mut open = self.open.take().unwrap_or_else(|| OpenObject {
             object: self.new_object(),
             bytes: Vec::with_capacity(self.expected_bytes + self.expected_bytes / 4),
-            contents: Arc::default(),
+            contents: Arc::new(Contents { bytes: OnceLock::new(), held_bytes: self.held_bytes.clone() }),
             closes_ms: now_ms + self.linger_ms,
             saving: 0,
             is_needed_here: false,
@@ -181,7 +204,7 @@ impl Gatherer {
         open.bytes.extend_from_slice(payload);
         open.saving += saving;
         open.is_needed_here |= is_entry;
-        self.held_bytes += size_bytes;
+        self.held_bytes.fetch_add(size_bytes, Ordering::Relaxed);
         let location = Location { object: open.object.clone(), position };
         let placed = Placed { location, contents: open.contents.clone() };
         if open.bytes.len() >= OBJECT_BYTES {
@@ -214,9 +237,6 @@ impl Gatherer {
                 let has_loaded = holders.as_ref().is_some_and(|holders| holders.contains(id));
                 self.note_outcome(*id, has_loaded, upload.is_probe, now_ms);
             }
-        }
-        if !upload.is_probe {
-            self.held_bytes -= upload.contents.len();
         }
         upload.object.settle(holders.unwrap_or_default());
     }
@@ -253,9 +273,9 @@ impl Gatherer {
     }
 
     fn close(&mut self, open: OpenObject, now_ms: i64) {
-        let OpenObject { object, mut bytes, contents, saving, is_needed_here, .. } = open;
+        let OpenObject { object, mut bytes, contents: held, saving, is_needed_here, .. } = open;
         bytes.shrink_to_fit();
-        let (contents, receivers) = (contents.get_or_init(|| bytes.into()).clone(), object.receivers());
+        let (contents, receivers) = (held.bytes.get_or_init(|| bytes.into()).clone(), object.receivers());
         self.expected_bytes = contents.len().min(OBJECT_BYTES);
         let is_worthwhile = saving >= self.price(receivers.len());
         self.small_objects = self.small_objects.map(|count| if is_worthwhile { 0 } else { count + 1 });
@@ -263,9 +283,15 @@ impl Gatherer {
             self.light_until_ms = now_ms + LIGHT_PAUSE_MS;
         }
         if is_worthwhile && !self.is_faulty(self.me) {
-            self.uploads.push(Upload { object, contents, receivers, is_needed_here, is_probe: false });
+            self.uploads.push(Upload {
+                object,
+                contents,
+                receivers,
+                is_needed_here,
+                is_probe: false,
+                _held: Some(held),
+            });
         } else {
-            self.held_bytes -= contents.len();
             object.settle(BTreeSet::new());
         }
     }
@@ -294,6 +320,7 @@ impl Gatherer {
                 receivers: probed,
                 is_needed_here: false,
                 is_probe: true,
+                _held: None,
             });
         }
         !self.is_faulty(me) && route.leader.is_none_or(|leader| !self.is_faulty(leader))

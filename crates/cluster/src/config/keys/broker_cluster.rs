@@ -128,7 +128,7 @@ keys! {
         NotUsed("a follower opens more connections to a leader automatically, for replicas that catch up and under a heavy load"),
     );
     pub const OTTLA_RACK_NETWORKS: Key<String> = KeyDef::new(
-        "ottla.rack.networks", Text, Some(""), ClusterWide, ZoneNetworks,
+        "ottla.rack.networks", Text, Some(""), AllBrokers, ZoneNetworks,
         Honoured("The zones of clients by their addresses, such as `zone-a=10.0.0.0/20,zone-b=10.0.16.0/20`. A zone is a value of broker.rack, and may be listed several times. client.rack and `az=ZONE` in client.id take precedence."),
     );
     pub const OTTLA_RELAY_LINGER_MS: Key<i64> = KeyDef::new(

@@ -102,6 +102,8 @@ fn batches_are_sent_directly_while_the_memory_is_used_up() {
     assert_eq!((0..9).map_while(|_| offer(&mut gatherer, None, OBJECT_BYTES, 0)).count(), 4);
     let first = gatherer.take_uploads(0).remove(0);
     gatherer.finish(&first, Some(ids([2, 3])), 100);
+    assert!(offer(&mut gatherer, None, OBJECT_BYTES, 100).is_none());
+    drop(first);
     assert!(offer(&mut gatherer, None, OBJECT_BYTES, 100).is_some());
 }
 
@@ -124,6 +126,6 @@ proptest! {
             }
         }
         prop_assert!(objects.iter().all(|object| object.holders().is_some()));
-        prop_assert_eq!(gatherer.held_bytes, 0);
+        prop_assert_eq!(gatherer.held_bytes.load(Ordering::Relaxed), 0);
     }
 }
