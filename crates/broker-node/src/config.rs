@@ -9,6 +9,7 @@ pub mod groups;
 mod memory;
 pub mod quotas;
 pub mod registry;
+pub mod relay;
 pub mod replication;
 pub mod tiering;
 pub mod transactions;
@@ -140,6 +141,7 @@ pub struct BrokerConfig {
     pub replication: ReplicationConfig,
     pub quotas: QuotasConfig,
     pub tiering: TieringConfig,
+    pub relay: relay::RelayConfig,
     /// `group.*` and `offsets.*`.
     pub groups: GroupsConfig,
     /// `transaction*`.
@@ -263,6 +265,7 @@ impl BrokerConfig {
             replication: replication::read(&r),
             quotas: quotas::read(&r),
             tiering: tiering::read(&r)?,
+            relay: relay::read(&r)?,
             groups: groups::read(&r, BrokerId(node_id)),
             transactions: transactions::read(&r),
             share_state_load_buffer_bytes: r.get(broker::SHARE_COORDINATOR_LOAD_BUFFER_SIZE),

@@ -78,6 +78,9 @@ pub const SHARE_PARTITIONS_BYTES_MAX: usize = 256 << 20;
 /// Memory for the bodies of the registry's requests and responses.
 pub const REGISTRY_BODIES_BYTES_MAX: usize = 512 << 20;
 
+/// Memory for the objects of the relay: a quarter for uploads, a quarter for downloads, and half for those that wait for their references.
+pub(crate) const RELAY_BYTES_MAX: usize = 256 << 20;
+
 /// Memory for the ranges that are read from the bucket. Grows with `queued.max.request.bytes`.
 pub const TIERED_RANGES_BYTES_MAX: usize = 96 << 20;
 

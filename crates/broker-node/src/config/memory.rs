@@ -110,6 +110,7 @@ impl BrokerConfig {
             if self.console.enable { self.budget(CONSOLE_BYTES_MAX) } else { 0 },
             self.by_memory(OBSERVATIONS_BYTES_MAX),
             tiered.unwrap_or(0),
+            self.relay_place().and(self.rack.as_ref()).map_or(0, |_| self.relay_bytes_max()),
         ];
         // Requests may take half as much again, and brokers with a listener of their own have the same amount.
         let halves = if self.listeners.len() > 1 { 6 } else { 3 };

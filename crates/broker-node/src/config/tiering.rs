@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ottla_bucket::Place;
+use ottla_cluster::config::Key;
 use ottla_cluster::config::keys::broker::{self, OTTLA_REMOTE_STORAGE, REMOTE_LOG_STORAGE_SYSTEM_ENABLE};
 
 use super::{ConfigError, Reader};
@@ -13,7 +14,7 @@ const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREF
 #[derive(Clone, Debug)]
 pub struct TieringConfig {
     is_enabled: bool,
-    place: Option<Place>,
+    pub(super) place: Option<Place>,
     /// `remote.log.manager.task.interval.ms`; never zero.
     pub task_interval: Duration,
 }
@@ -39,11 +40,14 @@ impl TieringConfig {
 }
 
 pub(super) fn read(r: &Reader<'_>) -> Result<TieringConfig, ConfigError> {
-    let place = r.get(OTTLA_REMOTE_STORAGE).filter(|text| !text.is_empty()).map(|text| Place::parse(&text));
-    let place =
-        place.transpose().map_err(|why| r.bad(OTTLA_REMOTE_STORAGE.name, why, format!("write {FORMS}")))?;
+    let place = read_place(r, OTTLA_REMOTE_STORAGE)?;
     let task_interval = r.get(broker::REMOTE_LOG_MANAGER_TASK_INTERVAL_MS).max(PERIOD_MIN);
     Ok(TieringConfig { is_enabled: r.get(REMOTE_LOG_STORAGE_SYSTEM_ENABLE), place, task_interval })
+}
+
+pub(super) fn read_place(r: &Reader<'_>, key: Key<Option<String>>) -> Result<Option<Place>, ConfigError> {
+    let place = r.get(key).filter(|text| !text.is_empty()).map(|text| Place::parse(&text));
+    place.transpose().map_err(|why| r.bad(key.name, why, format!("write {FORMS}")))
 }
 
 #[cfg(test)]

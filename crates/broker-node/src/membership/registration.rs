@@ -7,7 +7,7 @@ use anyhow::Context;
 use ottla_cluster::config::keys::broker::MIN_INSYNC_REPLICAS;
 use ottla_cluster::features::{
     ACL_NETWORKS_FEATURE, COORDINATOR_FEATURE, FAULTS_FEATURE, Features, Levels, MIN_INSYNC_ONE_FEATURE,
-    REMOTE_STORAGE_FEATURE,
+    RELAY_FEATURE, REMOTE_STORAGE_FEATURE,
 };
 use ottla_cluster::image::BrokerImage;
 use ottla_coordinator::{CoordinatorHandle, RequestError};
@@ -66,6 +66,7 @@ pub fn request(
         (ACL_NETWORKS_FEATURE, true),
         (COORDINATOR_FEATURE, config.roles.controller),
         (REMOTE_STORAGE_FEATURE, config.tiering.place().is_some()),
+        (RELAY_FEATURE, config.relay_place().is_some()),
         (FAULTS_FEATURE, config.faults_enable),
         (MIN_INSYNC_ONE_FEATURE, MIN_INSYNC_REPLICAS.value_in(&config.fixed) == Some(1)),
     ];

@@ -121,7 +121,9 @@ impl Call {
             Audited::Each | Audited::Aggregated => true,
             Audited::FromClients => !is_from_broker(state, connection, *key, Some(self.sender().client_id)),
         };
-        let changes = is_audited.then(|| Changes::of(request, &|| state.image()))??;
+        // The entry audits a request that it forwards.
+        let changes = (is_audited && connection.forwarder().is_none())
+            .then(|| Changes::of(request, &|| state.image()))??;
         let identity = ClientIdentity {
             client_id: self.sender().client_id.to_owned(),
             ..ClientIdentity::of(connection)

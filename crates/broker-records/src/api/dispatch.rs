@@ -16,6 +16,7 @@ use ottla_transport::server::{ConnectionInfo, Failure, Reply, Service};
 
 use crate::api::call::{Call, InjectedError};
 use crate::api::metering;
+use crate::api::relay::links::FORWARDED_APIS;
 use crate::api::request::{RawRequest, STALE};
 use crate::api::routes::{Observed, Overlaps, Routes};
 use crate::api::state::State;
@@ -106,26 +107,34 @@ impl Dispatch {
             key_and_version(&frame).map_err(|reason| closing(None, invalid, audited(reason)))?;
         let frame_bytes = frame.len();
         let mut reader = Reader::bounded(frame, DECODED_BYTES_MAX);
-        let header = RequestHeader::read(&mut reader, key.request_header_version(version));
+        let mut header = RequestHeader::read(&mut reader, key.request_header_version(version));
         reader
             .check()
             .map_err(|error| closing(Some(key), invalid, format!("invalid request header: {error}")))?;
+        // From here on, `connection` is that of the client, also if its entry has forwarded the request on `carrier`.
+        let (carrier, connection) = (connection, connection.forwarded().unwrap_or(connection));
+        let is_forwarded = connection.forwarder().is_some();
+        if is_forwarded {
+            header.client_id = Some(connection.client_id().into());
+        }
         let mut call = Call::new(self.state.clone(), connection.clone(), key, &header, received);
-        call.injected = injected;
+        // The entry remembers the errors of a forwarded request.
+        (call.injected, call.is_probe) = (injected, is_forwarded);
         let closing = |name, reason| {
             let client_id = cut(header.client_id.as_deref().unwrap_or_default());
             self.closing(Sender { client_id, ..Sender::of(connection) }, Some(key), name, reason)
         };
-        if let Some(why) = self.state.authentication.refusal(connection, key) {
+        if let Some(why) = self.state.authentication.refusal(carrier, key) {
             return Err(closing(LOGIN_REQUIRED, audited(format!("{} {why}", key.name()))));
         }
-        if self.state.refuses_for_stale_metadata(connection, key) {
+        if self.state.refuses_for_stale_metadata(carrier, key) {
             return Err(closing(ErrorCode::BrokerNotAvailable.name(), stale_metadata::REFUSAL.to_owned()));
         }
         let unsupported = |reason| closing(ErrorCode::UnsupportedVersion.name(), reason);
         let (api, (oldest, newest)) = self
             .routes
             .find(key)
+            .filter(|_| !is_forwarded || FORWARDED_APIS.contains(&key))
             .zip(key.served_versions())
             .ok_or_else(|| unsupported(format!("{} is not supported", key.name())))?;
         (call.rights, call.audited) = (api.rights, api.audited);
@@ -198,9 +207,12 @@ impl Service for Dispatch {
 
     fn closed(&self, connection: &Arc<ConnectionInfo>) {
         self.state.authentication.closed(connection);
-        self.state.authorization.closed(connection);
-        self.state.share_partitions.closed(connection);
-        self.state.observations.closed(connection.id());
+        self.state.relay.links.closed(connection);
+        for connection in std::iter::once(connection).chain(connection.forwarded()) {
+            self.state.authorization.closed(connection);
+            self.state.share_partitions.closed(connection);
+            self.state.observations.closed(connection.id());
+        }
     }
 
     fn may_overlap(&self, connection: &ConnectionInfo, key: i16, is_same_api: bool) -> bool {
@@ -216,6 +228,7 @@ impl Service for Dispatch {
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Reply {
         let received = Instant::now();
         if self.state.faults.is_armed()
+            && connection.forwarded().is_none()
             && let Some(reply) = (self.routes.inject_fault)(&self.state, connection, &frame, received)
         {
             return reply;

@@ -8,11 +8,13 @@ use std::time::Instant;
 use ottla_broker_replicas::partitions::topics::ServedTopic;
 use ottla_cluster::image::{MetadataImage, PartitionImage, TopicImage};
 use ottla_cluster::replica::Following;
+use ottla_cluster::zones::{ClientZone, entry};
 use ottla_partition::Partition;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::metadata::MetadataResponsePartition;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_protocol::wire::ShortArray;
+use ottla_transport::server::ConnectionInfo;
 
 use crate::api::state::{NodeEndpoint, State};
 
@@ -22,6 +24,7 @@ pub struct LeaderView<'a> {
     own: BrokerId,
     lost: Vec<BrokerId>,
     isolated_leader: Option<i32>,
+    zone: ClientZone,
 }
 
 impl<'a> LeaderView<'a> {
@@ -32,6 +35,7 @@ impl<'a> LeaderView<'a> {
             own: BrokerId(state.config.node_id),
             lost: state.partitions.observer.outbox.lost(Instant::now()),
             isolated_leader: None,
+            zone: ClientZone::Unknown,
         }
     }
 
@@ -39,6 +43,18 @@ impl<'a> LeaderView<'a> {
     #[must_use]
     pub fn with_isolated_leader(self, isolated_leader: Option<i32>) -> Self {
         Self { isolated_leader, ..self }
+    }
+
+    /// Shows the entries of a client in this zone as the leaders of relayed partitions.
+    #[must_use]
+    pub fn with_zone(self, zone: ClientZone) -> Self {
+        Self { zone, ..self }
+    }
+
+    /// The broker that the client is sent to.
+    fn entry(&self, served: Option<&ServedTopic>, index: i32, partition: &PartitionImage) -> BrokerId {
+        let is_relayed = served.is_some_and(|served| served.rules.is_relayed);
+        if is_relayed { entry(self.image, index, partition, &self.zone) } else { partition.leader }
     }
 
     /// `served` is this broker's side of the topic. If the leader's log is known to have failed, no leader is shown.
@@ -50,10 +66,13 @@ impl<'a> LeaderView<'a> {
         partition: &PartitionImage,
     ) -> MetadataResponsePartition {
         let replica = served.and_then(|served| served.partition(index).ok());
-        let is_offline = partition.is_leader_offline || self.is_gone(partition.leader, replica);
-        let is_isolated =
-            |_: &i32| partition.leader == self.own && replica.is_some_and(|it| it.is_isolated());
-        let shown = self.isolated_leader.filter(is_isolated).unwrap_or(partition.leader.0);
+        let entry = self.entry(served, index, partition);
+        let is_offline = partition.is_leader_offline || self.is_gone(entry, replica);
+        // An isolated entry cannot serve its clients either.
+        let is_isolated = |_: &i32| {
+            entry == self.own && (partition.leader != entry || replica.is_some_and(|it| it.is_isolated()))
+        };
+        let shown = self.isolated_leader.filter(is_isolated).unwrap_or(entry.0);
         let leader_id = if is_offline { -1 } else { shown };
         let mut offline_replicas: ShortArray<i32> =
             self.image.offline_replicas(partition).map(|id| id.0).collect();
@@ -110,14 +129,18 @@ pub struct CurrentLeaders<'a> {
     state: &'a State,
     image: &'a MetadataImage,
     listener: &'a str,
+    zone: ClientZone,
+    /// The entry that has forwarded the request names the leaders itself.
+    is_forwarded: bool,
     nodes: BTreeMap<BrokerId, NodeEndpoint>,
 }
 
 impl<'a> CurrentLeaders<'a> {
     /// Starts without any leader.
     #[must_use]
-    pub fn new(state: &'a State, image: &'a MetadataImage, listener: &'a str) -> Self {
-        Self { state, image, listener, nodes: BTreeMap::new() }
+    pub fn new(state: &'a State, image: &'a MetadataImage, client: &'a ConnectionInfo) -> Self {
+        let (zone, is_forwarded) = (state.zones.for_routing(client, ""), client.forwarder().is_some());
+        Self { state, image, listener: client.listener(), zone, is_forwarded, nodes: BTreeMap::new() }
     }
 
     /// A topic by its id, or by its name where the id is zero.
@@ -130,17 +153,24 @@ impl<'a> CurrentLeaders<'a> {
     /// either, and for errors to which Kafka adds none: only NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH name a leader.
     pub fn find(&mut self, topic: &TopicImage, index: i32, error_code: i16) -> Option<Following> {
         let is_elsewhere = error_code == ErrorCode::NotLeaderOrFollower.code();
-        if !is_elsewhere && error_code != ErrorCode::FencedLeaderEpoch.code() {
+        if self.is_forwarded || !is_elsewhere && error_code != ErrorCode::FencedLeaderEpoch.code() {
             return None;
         }
         let partition = topic.partition(index)?;
         let served = self.state.partitions.topics.get(topic.id);
         let replica = served.as_deref().and_then(|served| served.partition(index).ok());
         let known = replica.and_then(|replica| replica.leader());
-        let led = known.unwrap_or(Following { leader: partition.leader, epoch: partition.leader_epoch });
+        let view = LeaderView::new(self.state, self.image).with_zone(self.zone.clone());
+        let shown = Following {
+            leader: view.entry(served.as_deref(), index, partition),
+            epoch: partition.leader_epoch,
+        };
+        // The replica may know a later epoch than the image, but not who the entry is in that epoch.
+        let has_entry = self.zone.rack().is_some() && served.as_ref().is_some_and(|it| it.rules.is_relayed);
+        let led = known.filter(|_| !has_entry).unwrap_or(shown);
         // This broker has refused because another one leads or may lead, so it does not send clients back to itself.
         let is_own = led.leader.0 == self.state.config.node_id;
-        if is_elsewhere && is_own || LeaderView::new(self.state, self.image).is_gone(led.leader, replica) {
+        if is_elsewhere && is_own || view.is_gone(led.leader, replica) {
             return None;
         }
         if let Entry::Vacant(place) = self.nodes.entry(led.leader) {

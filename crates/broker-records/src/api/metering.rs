@@ -29,7 +29,8 @@ pub fn meter(
     client_id: Option<&str>,
 ) -> Option<Arc<Meter>> {
     let meter = state.quotas.meter(connection, client_id, kind)?;
-    (!is_from_broker(state, connection, key, client_id)).then_some(meter)
+    // The entry charges a request that it forwards.
+    (connection.forwarder().is_none() && !is_from_broker(state, connection, key, client_id)).then_some(meter)
 }
 
 /// The right alone is not enough: super users have it, and without logins everybody. Nor is the API, since brokers also produce and list

@@ -41,6 +41,8 @@ use crate::api::readmission::Readmissions;
 use crate::api::records::early_batches::EarlyBatches;
 use crate::api::records::fetch_sessions::FetchSessions;
 use crate::api::redirects::Redirects;
+use crate::api::relay::Relay;
+use crate::api::zones::Zones;
 
 /// The broker's parts, as handlers use them.
 pub struct State {
@@ -105,6 +107,8 @@ pub struct State {
     pub audit_topic: Arc<AuditTopic>,
     /// The rules by which requests fail on purpose.
     pub faults: Arc<Faults>,
+    pub zones: Zones,
+    pub relay: Relay,
     /// Id of the cluster.
     pub cluster_id: String,
 }

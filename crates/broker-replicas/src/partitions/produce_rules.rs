@@ -8,6 +8,8 @@ use ottla_protocol::records::{Compression, DecompressLimit, TimestampType, Valid
 pub struct ProduceRules {
     options: ValidateOptions,
     pub(crate) takes_dead_letters: bool,
+    /// `ottla.relay.enable`.
+    pub is_relayed: bool,
     /// `None` for a topic that validates no schemas.
     pub schemas: Option<Box<SchemaValidation>>,
 }
@@ -45,6 +47,7 @@ impl ProduceRules {
         Self {
             options,
             takes_dead_letters: config.takes_dead_letters,
+            is_relayed: config.is_relayed,
             schemas: config.schema_validation.clone().map(Box::new),
         }
     }

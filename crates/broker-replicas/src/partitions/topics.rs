@@ -68,6 +68,7 @@ impl ServedTopic {
 pub struct Topics {
     by_id: DashMap<Uuid, Arc<ServedTopic>>,
     partition_count: AtomicUsize,
+    relayed_count: AtomicUsize,
     /// Topics with `flush.ms`.
     pub with_flush_ms: TopicSubset,
     /// Topics whose logs are compacted.
@@ -145,14 +146,25 @@ impl Topics {
         self.partition_count.load(Ordering::Relaxed)
     }
 
+    /// Whether the cluster has a relayed topic.
+    #[inline]
+    #[must_use]
+    pub fn has_relayed(&self) -> bool {
+        self.relayed_count.load(Ordering::Relaxed) > 0
+    }
+
     /// Adds a topic, or replaces it.
     pub(crate) fn put(&self, topic: Arc<ServedTopic>) {
         let count = topic.partitions().count();
         self.select(topic.id, Some(&topic));
-        let old = self.by_id.insert(topic.id, topic);
-        let before = old.map_or(0, |old| old.partitions().count());
         self.partition_count.fetch_add(count, Ordering::Relaxed);
-        self.partition_count.fetch_sub(before, Ordering::Relaxed);
+        self.relayed_count.fetch_add(topic.rules.is_relayed.into(), Ordering::Relaxed);
+        self.by_id.insert(topic.id, topic).inspect(|old| self.subtract(old));
+    }
+
+    fn subtract(&self, old: &ServedTopic) {
+        self.partition_count.fetch_sub(old.partitions().count(), Ordering::Relaxed);
+        self.relayed_count.fetch_sub(old.rules.is_relayed.into(), Ordering::Relaxed);
     }
 
     fn select(&self, id: Uuid, topic: Option<&Arc<ServedTopic>>) {
@@ -165,7 +177,7 @@ impl Topics {
     pub fn remove(&self, id: Uuid) -> Option<Arc<ServedTopic>> {
         let (_, old) = self.by_id.remove(&id)?;
         self.select(id, None);
-        self.partition_count.fetch_sub(old.partitions().count(), Ordering::Relaxed);
+        self.subtract(&old);
         Some(old)
     }
 }

@@ -10,10 +10,12 @@ use ottla_protocol::wire::Str;
 use crate::limits::{FAULT_DELAY_MAX, FAULT_NAME_BYTES_MAX};
 
 /// No rule touches these: they manage faults, or only nodes send them.
-const SPARED: [ApiKey; 8] = [
+const SPARED: [ApiKey; 10] = [
     ApiKey::ManageFaults,
     ApiKey::ReportDurable,
     ApiKey::ReachBroker,
+    ApiKey::LoadRelayObject,
+    ApiKey::ActForClient,
     ApiKey::InitializeShareGroupState,
     ApiKey::ReadShareGroupState,
     ApiKey::WriteShareGroupState,

@@ -37,6 +37,7 @@
 pub(crate) mod cluster;
 pub(crate) mod docs;
 pub(crate) mod faults;
+mod forwarding;
 pub(crate) mod groups;
 pub(crate) mod guard;
 pub(crate) mod guards;

@@ -2,11 +2,13 @@
 //! as in what it may overlap. The rights are those of Kafka's documentation ("Operations and Resources on Protocols");
 //! `docs/reference/permissions.md` is generated from them.
 
+use ottla_broker_coordination::handler_response::HandlerResponse::{Later, Now};
 use ottla_broker_coordination::limits::REQUEST_BYTES_INLINE_MAX;
 use ottla_broker_records::api::call::Call;
 use ottla_broker_records::api::records::{
     fetch, list_offsets, produce, produce_old, report_durable, share_acknowledge, share_fetch,
 };
+use ottla_broker_records::api::relay;
 use ottla_broker_records::api::routes::{Api, Audited, Long, Observed, Overlaps, Routes, row};
 use ottla_cluster::acl::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
@@ -28,7 +30,9 @@ use ottla_protocol::generated::update_features::UpdateFeaturesRequest;
 use ottla_protocol::wire::Reader;
 use ottla_transport::server::Reply;
 
-use super::{cluster, faults, groups, records, security, share_groups, share_state, topics, transactions};
+use super::{
+    cluster, faults, forwarding, groups, records, security, share_groups, share_state, topics, transactions,
+};
 use crate::api::respond::Respond as _;
 use crate::limits::OFFSET_FETCH_BYTES_INLINE_MAX;
 use Audited::{Aggregated, ByHandler, Each, FromClients, Unaudited};
@@ -57,7 +61,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::ShareAcknowledge, &[(Group, Read), (Topic, Read)], Unaudited, LARGE, share_acknowledge::serve),
     // It must not wait, because it releases acknowledgements. Followers send it behind their waiting Fetch.
     row(ApiKey::ReportDurable, &[(Cluster, ClusterAction)], Unaudited, Never, report_durable::serve).observed(Nothing).overlaps(AnyApi),
-    row(ApiKey::ListOffsets, &[(Topic, Describe)], Unaudited, LARGE, |raw| raw.respond(list_offsets::handle)),
+    row(ApiKey::ListOffsets, &[(Topic, Describe)], Unaudited, LARGE, |raw| forwarding::respond(raw, list_offsets::handle)),
     row(ApiKey::Metadata, &[(Topic, Describe), (Topic, Create), (Cluster, Create), (Cluster, Describe)], ByHandler,
         IfLargeOrManyPartitions, topics::metadata::serve),
     // Asynchronous commits overlap so that they share a sync; the group stores them in the order of their arrival.
@@ -75,7 +79,7 @@ const TABLE: &[Api] = &[
     row(ApiKey::EndTxn, &[(TransactionalId, Write)], Unaudited,
         LARGE, |raw| raw.respond(|context, request| transactions::end_txn::handle(context, &request))),
     row(ApiKey::WriteTxnMarkers, &[(Cluster, ClusterAction), (Cluster, Alter)], FromClients,
-        LARGE, |raw| raw.respond(|context, request| transactions::write_txn_markers::handle(context, &request))),
+        LARGE, |raw| forwarding::respond(raw, |context, request| transactions::write_txn_markers::handle(context, &request))),
     row(ApiKey::ConsumerGroupHeartbeat, &[(Group, Read), (Topic, Describe)], Unaudited, LARGE, groups::consumer_group_heartbeat::serve),
     row(ApiKey::ConsumerGroupDescribe, &[(Group, Describe), (Topic, Describe)], Unaudited,
         Always, |raw| raw.read_group(groups::consumer_group_describe::handle)),
@@ -93,11 +97,13 @@ const TABLE: &[Api] = &[
     row(ApiKey::DeleteTopics, &[(Cluster, Delete), (Topic, Delete), (Topic, Describe)], Each,
         LARGE, |raw| raw.later(topics::delete_topics::handle)),
     // A log start only rises, so their order does not matter. One for "all records" must not wait, and then delete later ones too.
-    row(ApiKey::DeleteRecords, &[(Topic, Delete)], Each, LARGE, |raw| raw.later(records::delete_records::handle)).overlaps(SameApi),
+    row(ApiKey::DeleteRecords, &[(Topic, Delete)], Each,
+        LARGE, |raw| forwarding::respond(raw, |context, request| Later(Box::pin(records::delete_records::handle(context.clone(), request)))))
+        .overlaps(SameApi),
     row(ApiKey::InitProducerId, &[(Cluster, IdempotentWrite), (Topic, Write), (TransactionalId, Write)], ByHandler,
         LARGE, records::init_producer_id::serve).observed(AsProducer),
     row(ApiKey::OffsetForLeaderEpoch, &[(Topic, Describe), (Cluster, ClusterAction)], Unaudited,
-        LARGE, |raw| raw.respond(records::offset_for_leader_epoch::handle)),
+        LARGE, |raw| forwarding::respond(raw, records::offset_for_leader_epoch::handle)),
     row(ApiKey::TxnOffsetCommit, &[(TransactionalId, Write), (Group, Read), (Topic, Read)], Aggregated,
         LARGE, |raw| raw.via_group(groups::txn_offset_commit::handle)),
     row(ApiKey::DescribeAcls, &[(Cluster, Describe)], Unaudited, Always, |raw| raw.now(security::acls::describe)),
@@ -129,7 +135,8 @@ const TABLE: &[Api] = &[
     row(ApiKey::DescribeQuorum, &[(Cluster, Describe)], Unaudited, LARGE, |raw| raw.forward::<DescribeQuorumRequest>()),
     row(ApiKey::UpdateFeatures, &[(Cluster, Alter)], Each, LARGE, |raw| raw.forward::<UpdateFeaturesRequest>()),
     row(ApiKey::DescribeCluster, &[(Cluster, Describe)], Unaudited, LARGE, |raw| raw.now(cluster::describe_cluster::handle)),
-    row(ApiKey::DescribeProducers, &[(Topic, Read)], Unaudited, Always, |raw| raw.now(records::describe_producers::handle)),
+    row(ApiKey::DescribeProducers, &[(Topic, Read)], Unaudited,
+        Always, |raw| forwarding::respond(raw, |context, request| Now(records::describe_producers::handle(context, &request)))),
     row(ApiKey::UnregisterBroker, &[(Cluster, Alter)], Each, LARGE, |raw| raw.forward::<UnregisterBrokerRequest>()),
     row(ApiKey::DescribeTransactions, &[(TransactionalId, Describe), (Topic, Describe)], Unaudited,
         Always, |raw| raw.respond(transactions::describe_transactions::handle)),
@@ -174,6 +181,8 @@ const TABLE: &[Api] = &[
         Never, cluster::call_registry::serve),
     row(ApiKey::ManageFaults, &[(Cluster, Alter), (Cluster, ClusterAction)], FromClients, LARGE, faults::serve),
     row(ApiKey::ReachBroker, &[(Cluster, ClusterAction)], Unaudited, LARGE, cluster::reach_broker::serve),
+    row(ApiKey::LoadRelayObject, &[(Cluster, ClusterAction)], Unaudited, LARGE, relay::objects::serve).observed(Nothing),
+    row(ApiKey::ActForClient, &[(Cluster, ClusterAction)], Unaudited, Never, relay::links::serve).observed(Nothing),
     // As with Produce, its time is that of a checksum and a write, and it overlaps to share syncs. Each request names its own offset.
     // No quota of bytes: a copy brings the quotas of its source along, and would be held to the rate of one producer.
     row(ApiKey::AppendBatches, &[(Cluster, Alter)], Aggregated, Never, records::append_batches::serve).overlaps(AnyApi),

@@ -38,7 +38,9 @@ use ottla_broker_records::api::readmission::Readmissions;
 use ottla_broker_records::api::records::early_batches::EarlyBatches;
 use ottla_broker_records::api::records::fetch_sessions::FetchSessions;
 use ottla_broker_records::api::redirects::Redirects;
+use ottla_broker_records::api::relay::Relay;
 use ottla_broker_records::api::state::State;
+use ottla_broker_records::api::zones::Zones;
 use ottla_broker_replicas::disks::logs::Logs;
 use ottla_broker_replicas::disks::observer::LogObserver;
 use ottla_broker_replicas::partitions::Partitions;
@@ -256,6 +258,7 @@ impl Broker {
             // After the handover, the audit topic may have too few replicas.
             self.state.audit_topic.flush().await;
             self.lifecycle.controlled_shutdown(self.state.controller.images()).await;
+            self.state.relay.links.drain().await;
         }
         self.stop_at_once().await;
     }
@@ -580,6 +583,8 @@ pub(crate) fn assemble(
     let registry =
         SchemaRegistry::new(partitions.clone(), controller.clone(), groups.clone(), peers.clone(), audit, id);
     let state = State {
+        zones: Zones::new(partitions.clone()),
+        relay: Relay::start(&partitions, &peers, &cluster_id),
         registry,
         audit_topic: AuditTopic::new(
             partitions.clone(),

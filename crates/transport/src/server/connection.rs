@@ -241,7 +241,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Connection<S> {
             return Poll::Ready(());
         }
         // A client that expects no replies takes its requests for delivered, so they are still handled after it has gone.
-        if !self.waiting.is_one_way() && !self.waiting.is_holding() && has_hung_up(&self.stream) {
+        let is_one_way = self.waiting.is_one_way() || info.is_one_way();
+        if !is_one_way && !self.waiting.is_holding() && has_hung_up(&self.stream) {
             self.end_early(CloseReason::ByPeer);
             return Poll::Ready(());
         }

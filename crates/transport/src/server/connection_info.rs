@@ -25,6 +25,7 @@ pub struct ConnectionInfo {
     client_id: OnceLock<Box<str>>,
     is_stored_user: AtomicBool,
     is_over: AtomicBool,
+    is_one_way: AtomicBool,
     frame_bytes_max: AtomicUsize,
     /// For how many more requests the client counts as one that pipelines.
     pipelining_left: AtomicUsize,
@@ -34,7 +35,12 @@ pub struct ConnectionInfo {
     /// Microseconds after `accepted` until which no request is read; 0 if the connection is not muted.
     muted_until_us: AtomicU64,
     memory: OnceLock<Arc<MemoryBudget>>,
+    forwarded: OnceLock<Arc<ConnectionInfo>>,
+    forwarder: Option<i32>,
 }
+
+/// Set in the id of a forwarded connection, whose other bits are the id of the connection that carries it.
+const FORWARDED_BIT: u64 = 1 << 63;
 
 impl ConnectionInfo {
     /// Describes a connection; public for the tests of services.
@@ -52,13 +58,38 @@ impl ConnectionInfo {
             client_id: OnceLock::new(),
             is_stored_user: AtomicBool::new(false),
             is_over: AtomicBool::new(false),
+            is_one_way: AtomicBool::new(false),
             frame_bytes_max: AtomicUsize::new(usize::MAX),
             pipelining_left: AtomicUsize::new(0),
             accepted: Instant::now(),
             login_ms_max: AtomicU64::new(u64::MAX),
             muted_until_us: AtomicU64::new(0),
             memory: OnceLock::new(),
+            forwarded: OnceLock::new(),
+            forwarder: None,
         }
+    }
+
+    /// Makes this connection carry the requests of a client that is connected to the node `forwarder`, from `peer` and on `listener`.
+    /// Returns the description of that client's connection, which never counts as a node's. Only the first call has an effect.
+    pub fn forward_for(&self, forwarder: i32, peer: SocketAddr, listener: &str) -> &Arc<ConnectionInfo> {
+        self.forwarded.get_or_init(|| {
+            let client = ConnectionInfo::new(self.id | FORWARDED_BIT, peer, self.local, listener.into());
+            client.set_stored_user();
+            Arc::new(ConnectionInfo { forwarder: Some(forwarder), ..client })
+        })
+    }
+
+    /// The result of [`ConnectionInfo::forward_for`], if that was called.
+    #[inline]
+    pub fn forwarded(&self) -> Option<&Arc<ConnectionInfo>> {
+        self.forwarded.get()
+    }
+
+    /// The node that forwards this client's requests; `None` if the client is connected here.
+    #[inline]
+    pub fn forwarder(&self) -> Option<i32> {
+        self.forwarder
     }
 
     /// Unique among the connections of a server since its start, ascending from 1.
@@ -247,6 +278,15 @@ impl ConnectionInfo {
         self.memory.get().is_some_and(|memory| memory.is_short())
     }
 
+    /// Records that the client expects no reply to a request whose [`Answer::None`](super::Answer::None) comes later.
+    pub fn set_one_way(&self) {
+        self.is_one_way.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_one_way(&self) -> bool {
+        self.is_one_way.load(Ordering::Relaxed)
+    }
+
     /// Whether the connection has ended. The service is notified just after that. A request that another thread handles may be
     /// still in progress then.
     pub fn is_over(&self) -> bool {
@@ -256,6 +296,7 @@ impl ConnectionInfo {
     /// Records that the connection has ended.
     pub fn set_over(&self) {
         self.is_over.store(true, Ordering::Relaxed);
+        self.forwarded().inspect(|client| client.set_over());
     }
 }
 

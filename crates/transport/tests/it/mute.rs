@@ -3,7 +3,7 @@
 use crate::support::{TestServer, serve, until};
 use ottla_test_support::InTime as _;
 use ottla_transport::client::RawConnection;
-use ottla_transport::server::{Reply, ServerOptions};
+use ottla_transport::server::{Answer, Reply, ServerOptions};
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
@@ -20,6 +20,11 @@ fn muting(idle_max: Option<Duration>) -> TestServer {
             b"one way" => {
                 connection.mute(MOMENT);
                 return Reply::None;
+            }
+            b"one way later" => {
+                connection.mute(MOMENT);
+                connection.set_one_way();
+                return Reply::later(async { Answer::None });
             }
             _ => {}
         }
@@ -71,8 +76,10 @@ async fn a_muted_connection_is_not_idle_and_ends_with_its_client_or_the_server()
 
 #[tokio::test]
 async fn requests_without_replies_are_handled_after_their_client_has_gone() {
-    let server = muting(None);
-    drop(pipeline(&server, &["ping", "one way", "one way", "one way"]).await);
-    until("the end", || server.stats.connections_now() == 0).await;
-    assert_eq!(server.stats.requests_total(), 4);
+    for request in ["one way", "one way later"] {
+        let server = muting(None);
+        drop(pipeline(&server, &["ping", request, request, request]).await);
+        until("the end", || server.stats.connections_now() == 0).await;
+        assert_eq!(server.stats.requests_total(), 4, "{request}");
+    }
 }

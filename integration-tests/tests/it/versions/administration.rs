@@ -4,6 +4,7 @@ use ottla_protocol::generated::ErrorCode::{
     BrokerIdNotRegistered, ElectionNotNeeded, IllegalSaslState, NoReassignmentInProgress, ResourceNotFound,
     SecurityDisabled,
 };
+use ottla_protocol::generated::act_for_client::{ActForClientRequest, ActForClientResponse};
 use ottla_protocol::generated::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_protocol::generated::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, OpData, RequestEntityData, RequestEntryData,
@@ -34,6 +35,7 @@ use ottla_protocol::generated::list_config_resources::{
 use ottla_protocol::generated::list_partition_reassignments::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
+use ottla_protocol::generated::load_relay_object::{LoadRelayObjectRequest, LoadRelayObjectResponse};
 use ottla_protocol::generated::reach_broker::{ReachBrokerRequest, ReachBrokerResponse};
 use ottla_protocol::generated::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use ottla_protocol::generated::report_durable::ReportDurableRequest;
@@ -55,6 +57,23 @@ pub(super) fn administration(fixture: &mut Fixture, topic: &Topic) {
     fixture.each(
         |_| ReachBrokerRequest { broker_id: 1, ..Default::default() },
         |version, reply: ReachBrokerResponse| assert_eq!(reply.error_code, 0, "{version}"),
+    );
+    // This broker has neither a bucket nor a relayed topic.
+    fixture.each(
+        |_| LoadRelayObjectRequest::default(),
+        |version, reply: LoadRelayObjectResponse| {
+            assert!(reply.error_message.is_some_and(|why| why.contains("no bucket")), "{version}");
+        },
+    );
+    fixture.each(
+        |_| ActForClientRequest { address: "127.0.0.1:1".into(), ..Default::default() },
+        |version, reply: ActForClientResponse| {
+            assert_eq!(
+                reply.error_code,
+                ottla_protocol::generated::ErrorCode::InvalidRequest.code(),
+                "{version}"
+            );
+        },
     );
     fixture.each(
         |_| UnregisterBrokerRequest { broker_id: 77, ..Default::default() },

@@ -20,6 +20,7 @@
 //!    (`replica_selector.rs`). With or without it, a follower serves up to the high watermark, while it has
 //!    all that is committed and its leader answers (`partition::follower_reads`).
 
+mod forwarding;
 mod lookup;
 mod pass;
 mod response;
@@ -29,6 +30,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_broker_clients::observations::recent::cut;
 use ottla_broker_clients::security::authorization::Access;
 use ottla_broker_replicas::partitions::repair::{self, REPAIR_REPLICA_ID};
 use ottla_broker_replicas::partitions::replication::leader;
@@ -50,6 +52,7 @@ use crate::api::records::fetch_sessions::{
 use crate::api::records::replica_selector::ReplicaSelector;
 use crate::api::request::{RawRequest, decode};
 use crate::api::state::State;
+use crate::api::zones::count_replication;
 use crate::limits::FETCH_SYNC_WAIT_MAX;
 pub(super) use lookup::find_topic;
 pub(super) use pass::Viewpoint;
@@ -76,6 +79,8 @@ struct Fetch {
     is_debugging: bool,
     /// `None` if no leader sends this client to a follower.
     selector: Option<ReplicaSelector>,
+    /// Empty if this broker has no rack.
+    client_rack: Box<str>,
     received: Instant,
     /// Whether its positions are to be noted in any case.
     is_sample_due: bool,
@@ -103,11 +108,11 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         }
         return Ok(match leader::handle(&state.followers, &state.partitions, &request) {
             Ok(wait) => {
-                state
-                    .controller
-                    .note_follower(BrokerId(request.replica_state.replica_id), request.max_wait_ms);
+                let follower = BrokerId(request.replica_state.replica_id);
+                state.controller.note_follower(follower, request.max_wait_ms);
                 Reply::long_poll(async move {
                     let answer = wait.await;
+                    count_replication(&call.state, follower, &answer.response);
                     call.spliced(&answer.response, answer.slices)
                 })
             }
@@ -141,7 +146,8 @@ fn serve_consumer(call: Call, client_id: Option<&Str>, request: &FetchRequest) -
         FetchWait::new(session.partitions.count(), as_bytes(request.min_bytes).min(max_bytes), max_wait);
     let is_debugging = [request.replica_id, request.replica_state.replica_id].contains(&DEBUGGING_REPLICA_ID);
     let fetch = Fetch {
-        selector: ReplicaSelector::new(state, call.version, &request.rack_id).filter(|_| !is_debugging),
+        selector: ReplicaSelector::new(&call, &request.rack_id).filter(|_| !is_debugging),
+        client_rack: state.config.rack.as_ref().map(|_| cut(&request.rack_id).into()).unwrap_or_default(),
         call,
         access,
         session,
@@ -235,6 +241,10 @@ impl Fetch {
                 }
                 Step::Respond => {
                     self.sample(&pass, Duration::ZERO);
+                    if pass.summary.is_urgent && state.may_forward(&self.call.connection) {
+                        drop(reads);
+                        Box::pin(self.forward(&mut pass)).await;
+                    }
                     return self.respond(pass);
                 }
             }

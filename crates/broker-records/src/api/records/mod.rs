@@ -9,6 +9,7 @@ mod produce_audit;
 pub mod produce_guard;
 mod produce_lease;
 pub mod produce_old;
+mod produce_reply;
 mod produce_schemas;
 mod produce_transactional;
 mod replica_selector;

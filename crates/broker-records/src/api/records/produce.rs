@@ -19,32 +19,31 @@
 //! 4. `ProduceReply::answer` replies immediately (acks=1), or when `Partition::committed` allows it
 //!    (acks=all). After a stall of the process, acks=1 waits until the broker knows that it still leads
 //!    (`produce_lease`).
+//!
+//! An entry of the relay first takes out the batches that it forwards (`relay/produce.rs`).
 
 use std::cell::Cell;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use ottla_broker_clients::clock::now_ms;
 use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_coordination::handler_response::HandlerResponse;
 use ottla_broker_node::membership::lease::Lease;
-use ottla_broker_replicas::disks::logs::Logs;
-use ottla_broker_replicas::disks::slow::{ReadTurn, write_turn};
+use ottla_broker_replicas::disks::slow::write_turn;
 use ottla_broker_replicas::disks::syncs::SyncBatch;
 use ottla_broker_replicas::partitions::produce_rules::ProduceRules;
 use ottla_broker_replicas::partitions::topics::ServedTopic;
 use ottla_cluster::image::MetadataImage;
 use ottla_cluster::topic_name::is_internal;
+use ottla_cluster::zones::RelayRoute;
 use ottla_partition::append::{Acks, PendingCommit};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ApiKey;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::produce::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData,
-    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
+    BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, ProduceRequest,
+    ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::records::{
@@ -52,16 +51,18 @@ use ottla_protocol::records::{
 };
 use ottla_protocol::wire::{Message as _, Records};
 use ottla_storage::directory::SLOW_WRITE;
-use ottla_transport::server::{Answer, ClientKey, ConnectionInfo, Reply};
+use ottla_transport::server::{ClientKey, ConnectionInfo, Reply};
 
-use crate::api::call::{Call, Delivery};
-use crate::api::leaders::CurrentLeaders;
+use crate::api::call::Call;
 use crate::api::records::produce_audit;
 use crate::api::records::produce_guard;
 use crate::api::records::produce_lease::{self, UnconfirmedWrites};
 use crate::api::records::produce_old;
+use crate::api::records::produce_reply::{AwaitCommit, AwaitedPartition};
+pub use crate::api::records::produce_reply::{NOT_IN_TIME, ProduceReply};
 use crate::api::records::produce_schemas::{self, Inspector, Lack, Lookup};
 use crate::api::records::produce_transactional::{self, Verified};
+use crate::api::relay::produce as relay;
 use crate::api::request::RawRequest;
 use crate::api::request::decode;
 use crate::api::state::State;
@@ -73,38 +74,17 @@ use crate::limits::{
 
 /// Oldest Produce version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
-/// First Produce version whose responses name the current leaders (KIP-951).
-const LEADERS_SINCE: i16 = 10;
 /// First Produce version that names topics by id (KIP-516).
 const TOPIC_IDS_SINCE: i16 = 13;
-
-/// Partitions in a response that takes little memory while it waits.
-const SMALL_RESPONSE_PARTITIONS_MAX: usize = 16;
-
-/// Error text for a producer with acks=all whose request timed out before the commit.
-pub const NOT_IN_TIME: &str =
-    "the records were not on disk on every in-sync replica in time; they may still be committed";
 
 /// Error text for a batch that takes more than [`BATCH_SCHEMAS_TIME_MAX`].
 const TOO_COSTLY: &str =
     "checking the records against their schemas took too long, and none was stored: send smaller batches";
 
-/// Outcome of the produce handler.
-pub enum ProduceReply {
-    /// Answer now.
-    Now(ProduceResponse),
-    /// Answer when committed.
-    Later(AwaitCommit),
-    /// acks=1: answer when the broker has a lease again.
-    Unconfirmed(UnconfirmedWrites),
-    /// acks=0: no response is sent, but an error in it closes the connection.
-    NoAnswer(ProduceResponse),
-}
-
 /// How a request has arrived.
 #[derive(Clone, Copy)]
-pub struct Arrival {
-    pub connection_id: u64,
+pub struct Arrival<'a> {
+    pub connection: &'a Arc<ConnectionInfo>,
     pub received: Instant,
     /// The connection has nothing else to do until it gets the response; see [`SyncBatch::sync_here`].
     pub may_sync_here: bool,
@@ -133,18 +113,9 @@ enum Obstacle {
     SlowDisk(Arc<Partition>),
 }
 
-/// An appended batch that must be committed before the response is sent.
-struct AwaitedPartition {
-    /// Index of its topic in the response.
-    topic: usize,
-    /// Index of the partition in that topic.
-    partition: usize,
-    commit: PendingCommit,
-}
-
 /// A request that is handled in part.
 struct ProduceProgress {
-    connection_id: u64,
+    connection: Arc<ConnectionInfo>,
     /// What was appended so far.
     written: Cell<Traffic>,
     image: Arc<MetadataImage>,
@@ -200,19 +171,35 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
         Verdict::Allowed => None,
         Verdict::PartlyAllowed(rest) => Some(rest),
         Verdict::Refused(response) => {
-            return Ok(ProduceReply::refused(&request, response).answer(call, connection));
+            return Ok(ProduceReply::refused(&request, response).answer(call));
         }
     };
+    if connection.forwarder().is_some() && !relay::resolve(state, &mut request) {
+        return Ok(Reply::hold(async move {
+            relay::reload(&call, &mut request).await;
+            serve_permitted(call, image, request, rest)
+        }));
+    }
+    Ok(serve_permitted(call, image, request, rest))
+}
+
+fn serve_permitted(
+    call: Call,
+    image: Arc<MetadataImage>,
+    mut request: ProduceRequest,
+    rest: Option<ResponseCompletion<ProduceResponse>>,
+) -> Reply {
+    let (connection, forwarded) = (&call.connection, relay::forward(&call, &image, &mut request));
     // A request quota would be charged with the time of the sync.
     let may_sync_here = !connection.is_pipelining() && call.meter.is_none();
-    let arrival = Arrival { connection_id: connection.id(), received: call.received, may_sync_here };
-    Ok(match handle(state, arrival, image, request, call.version, rest) {
-        Ok(produced) => produced.answer(call, connection),
+    let arrival = Arrival { connection, received: call.received, may_sync_here };
+    match handle(&call.state, arrival, image, request, call.version, rest) {
+        Ok(produced) => produced.answer_with(forwarded, call),
         Err(deferred) => {
-            let (client, connection) = (connection.client(), connection.clone());
-            Reply::hold(async move { deferred.finish(client).await.answer(call, &connection) })
+            let client = connection.client();
+            Reply::hold(async move { deferred.finish(client).await.answer_with(forwarded, call) })
         }
-    })
+    }
 }
 
 /// Handles Produce up to the append. `image` is the metadata by which the client's rights were checked: newer metadata may contain topics
@@ -222,7 +209,7 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
 /// The remaining part of the request. Its future must hold back the connection's next requests.
 pub fn handle(
     state: &Arc<State>,
-    Arrival { connection_id, received, may_sync_here }: Arrival,
+    Arrival { connection, received, may_sync_here }: Arrival<'_>,
     image: Arc<MetadataImage>,
     request: ProduceRequest,
     version: i16,
@@ -239,7 +226,7 @@ pub fn handle(
     };
     let lease = (acks == Acks::Leader && request.acks == 1).then(|| state.controller.leases().current());
     let mut progress = ProduceProgress {
-        connection_id,
+        connection: connection.clone(),
         written: Cell::default(),
         image,
         wait_max: Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)),
@@ -357,7 +344,7 @@ impl ProduceProgress {
                                 turn = Some((directory_of(partition), Instant::now()));
                                 Ok(batch)
                             }
-                            None => match self.check(state, &mut mode, served, &data.records, now_ms)? {
+                            None => match self.check(state, &mut mode, served, data, now_ms)? {
                                 Ok(batch) if is_slow && !turn.is_some_and(covers) => {
                                     self.checked = Some(batch);
                                     return Err(Obstacle::SlowDisk(partition.clone()));
@@ -367,7 +354,9 @@ impl ProduceProgress {
                         };
                         batch
                             .inspect_err(|answer| note_refused(partition, &data.records, answer, now_ms))
-                            .and_then(|batch| self.append(state, &syncs, rules, partition, &batch, now_ms))
+                            .and_then(|batch| {
+                                self.append(state, &syncs, (rules, partition), (data, &batch), now_ms)
+                            })
                     }
                     Err(code) => Err(Box::new(failed(code, None))),
                 };
@@ -413,10 +402,15 @@ impl ProduceProgress {
         state: &State,
         mode: &mut CheckMode,
         topic: &ServedTopic,
-        records: &Records,
+        data: &PartitionProduceData,
         now_ms: i64,
     ) -> Result<Result<Validated, Box<PartitionProduceResponse>>, Obstacle> {
-        let Records::Bytes(bytes) = records else {
+        if self.connection.forwarder().is_some() && relay::is_unresolved(data) {
+            // All clients retry after this code, and know that nothing was appended.
+            let text = "the leader cannot load the relayed object with these records";
+            return Ok(Err(Box::new(failed(ErrorCode::NotEnoughReplicas, Some(text)))));
+        }
+        let Records::Bytes(bytes) = &data.records else {
             return Ok(Err(Box::new(failed(ErrorCode::InvalidRecord, Some("the partition has no records")))));
         };
         let mut options = topic.rules.options(self.version >= ZSTD_SINCE, now_ms);
@@ -482,9 +476,8 @@ impl ProduceProgress {
         &self,
         state: &State,
         syncs: &SyncBatch<'_>,
-        rules: &ProduceRules,
-        partition: &Arc<Partition>,
-        validated: &Validated,
+        (rules, partition): (&ProduceRules, &Arc<Partition>),
+        (data, validated): (&PartitionProduceData, &Validated),
         now_ms: i64,
     ) -> Result<AppendedPartition, Box<PartitionProduceResponse>> {
         let started = Instant::now();
@@ -506,12 +499,18 @@ impl ProduceProgress {
         } else {
             None
         };
-        let appended = partition.append_in(syncs, header, payload, self.acks, guard, now_ms);
+        let gather = |payload: &[u8], route: &RelayRoute| {
+            Some(state.relay.objects.as_ref()?.offer(&[], payload, route)?.location)
+        };
+        let relaying =
+            relay::arrived(state, &self.connection, partition.key().topic_id, (data, validated), &gather);
+        let appended =
+            partition.append_relaying(syncs, (header, payload), self.acks, guard, relaying, now_ms);
         let appended = appended.map_err(|error| Box::new(refused(&error)))?;
         if appended.duplicate_of.is_none() {
             state.metrics.appended(header.size_bytes(), header.records_count, started.elapsed());
             let traffic =
-                state.tallies().produced(self.connection_id, partition, header, appended.base_offset);
+                state.tallies().produced(self.connection.id(), partition, header, appended.base_offset);
             self.written.set(self.written.get().plus(traffic));
         }
         let appended_ms = appended.duplicate_of.unwrap_or(header.max_timestamp);
@@ -528,7 +527,7 @@ impl ProduceProgress {
     }
 
     fn finish(self, state: &State) -> ProduceReply {
-        state.tallies().client(self.connection_id, self.written.get());
+        state.tallies().client(self.connection.id(), self.written.get());
         let Self { request, response, commits, wait_max, rest, lease, image, image_of_lease, .. } = self;
         let produced = if request.acks == 0 {
             ProduceReply::NoAnswer(response)
@@ -541,15 +540,13 @@ impl ProduceProgress {
         } else if commits.is_empty() {
             ProduceReply::Now(response)
         } else {
-            let timeout = Box::pin(tokio::time::sleep(wait_max));
-            let (logs, turn) = (state.partitions.logs.clone(), ReadTurn::default());
-            ProduceReply::Later(AwaitCommit { response, commits, timeout, logs, turn })
+            ProduceReply::Later(AwaitCommit::new(state, response, commits, wait_max))
         };
         produced.completed(rest)
     }
 }
 
-pub(super) fn find_topic(
+pub(crate) fn find_topic(
     state: &State,
     image: &MetadataImage,
     topic: &TopicProduceData,
@@ -611,7 +608,7 @@ pub fn note_injected(state: &State, topic: &TopicProduceData, version: i16, code
 /// Response for an appended batch. With acks=all also the commit to wait for, and the batch's producer.
 type AppendedPartition = (PartitionProduceResponse, Option<(PendingCommit, ProducerId)>);
 
-pub(super) fn failed(code: ErrorCode, message: Option<&str>) -> PartitionProduceResponse {
+pub(crate) fn failed(code: ErrorCode, message: Option<&str>) -> PartitionProduceResponse {
     PartitionProduceResponse {
         error_code: code.code(),
         base_offset: -1,
@@ -657,162 +654,4 @@ fn refuse_all(request: &ProduceRequest, code: ErrorCode, message: &str) -> Produ
         ..Default::default()
     };
     ProduceResponse { responses: request.topic_data.iter().map(topic).collect(), ..Default::default() }
-}
-
-/// The first error in the response, which is why the connection of a client with acks=0 is closed.
-fn first_error(response: &ProduceResponse) -> Option<String> {
-    let mut all = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let failed = all.find(|answer| answer.error_code != 0)?;
-    let name = ErrorCode::from_code(failed.error_code).map_or("unknown", ErrorCode::name);
-    let why = failed.error_message.as_ref().map(|text| format!(": {text}")).unwrap_or_default();
-    Some(format!("a produce with acks=0 failed: {name}{why}"))
-}
-
-/// Remembers the client as a writer of the topics to which something was appended.
-fn note_writer(call: &Call, response: &ProduceResponse) {
-    let writers = &call.state.writers;
-    for topic in &response.responses {
-        if topic.partition_responses.iter().any(|answer| answer.error_code == 0)
-            && writers.is_sample_due(call.connection.id(), topic.topic_id, call.received)
-        {
-            writers.note(call.sender(), topic.topic_id, call.subject().transactional_id, now_ms());
-            call.state.tallies().writes_to(call.connection.id(), topic.topic_id, None);
-        }
-    }
-}
-
-/// Encodes the response. It names the leaders of partitions that other brokers lead, so that the client goes there directly.
-fn frame(call: &Call, connection: &ConnectionInfo, mut response: ProduceResponse) -> Answer {
-    let elsewhere = ErrorCode::NotLeaderOrFollower.code();
-    let mut answers = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    if call.version >= LEADERS_SINCE && answers.any(|answer| answer.error_code == elsewhere) {
-        name_leaders(&call.state, connection.listener(), &mut response);
-    }
-    call.frame(&response)
-}
-
-fn name_leaders(state: &State, listener: &str, response: &mut ProduceResponse) {
-    let image = state.image();
-    let mut leaders = CurrentLeaders::new(state, &image, listener);
-    for topic in &mut response.responses {
-        let Some(known) = leaders.topic(&topic.name, &topic.topic_id) else { continue };
-        for answer in &mut topic.partition_responses {
-            if let Some(led) = leaders.find(known, answer.index, answer.error_code) {
-                let (leader_id, leader_epoch) = (led.leader.0, led.epoch.0);
-                answer.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
-            }
-        }
-    }
-    let nodes = leaders.into_nodes().map(|node| NodeEndpoint {
-        node_id: node.id.0,
-        host: node.host.into(),
-        port: node.port,
-        rack: node.rack.map(Into::into),
-        ..Default::default()
-    });
-    response.node_endpoints = nodes.collect();
-}
-
-/// Ready when every partition of the request is committed, or the request has timed out.
-pub struct AwaitCommit {
-    response: ProduceResponse,
-    commits: Vec<AwaitedPartition>,
-    timeout: Pin<Box<tokio::time::Sleep>>,
-    logs: Arc<Logs>,
-    turn: ReadTurn,
-}
-
-impl AwaitCommit {
-    /// Whether the response takes little memory while it waits.
-    fn is_small(&self) -> bool {
-        let partitions = || self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        partitions().nth(SMALL_RESPONSE_PARTITIONS_MAX).is_none()
-            && partitions().all(|partition| partition.record_errors.is_empty())
-    }
-
-    fn set_error(&mut self, topic: usize, partition: usize, code: ErrorCode, message: String) {
-        let answer = &mut self.response.responses[topic].partition_responses[partition];
-        answer.error_code = code.code();
-        answer.base_offset = -1;
-        answer.error_message = Some(message.into());
-    }
-}
-
-impl Future for AwaitCommit {
-    type Output = ProduceResponse;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<ProduceResponse> {
-        let Self { turn, logs, commits, .. } = &mut *self;
-        let _turn =
-            ready!(turn.poll(context, logs, commits.iter().map(|awaited| awaited.commit.partition())));
-        let mut i = 0;
-        while i < self.commits.len() {
-            match Pin::new(&mut self.commits[i].commit).poll(context) {
-                Poll::Pending => i += 1,
-                Poll::Ready(result) => {
-                    let AwaitedPartition { topic, partition, .. } = self.commits.swap_remove(i);
-                    if let Err(error) = result {
-                        self.set_error(topic, partition, error.code(), error.to_string());
-                    }
-                }
-            }
-        }
-        if !self.commits.is_empty() && self.timeout.as_mut().poll(context).is_pending() {
-            return Poll::Pending;
-        }
-        for AwaitedPartition { topic, partition, .. } in std::mem::take(&mut self.commits) {
-            self.set_error(topic, partition, ErrorCode::RequestTimedOut, NOT_IN_TIME.to_owned());
-        }
-        Poll::Ready(std::mem::take(&mut self.response))
-    }
-}
-
-impl ProduceReply {
-    /// The response to a request that is refused as a whole.
-    pub fn refused(request: &ProduceRequest, response: ProduceResponse) -> Self {
-        if request.acks == 0 { Self::NoAnswer(response) } else { Self::Now(response) }
-    }
-
-    /// Adds the results for partitions that were removed from the request because the client has no right to them.
-    #[must_use]
-    fn completed(mut self, rest: Option<ResponseCompletion<ProduceResponse>>) -> Self {
-        if let Some(rest) = rest {
-            rest(match &mut self {
-                Self::Now(response) | Self::NoAnswer(response) => response,
-                // The indexes in `commits` stay valid, since this only appends.
-                Self::Later(commit) => &mut commit.response,
-                Self::Unconfirmed(writes) => &mut writes.response,
-            });
-        }
-        self
-    }
-
-    /// Turns the outcome into the connection's reply.
-    pub fn answer(self, call: Call, connection: &Arc<ConnectionInfo>) -> Reply {
-        let (Self::Now(response)
-        | Self::NoAnswer(response)
-        | Self::Later(AwaitCommit { response, .. })
-        | Self::Unconfirmed(UnconfirmedWrites { response, .. })) = &self;
-        note_writer(&call, response);
-        match self {
-            Self::Now(response) => frame(&call, connection, response).into(),
-            Self::Later(commit) => {
-                let (connection, is_small) = (connection.clone(), commit.is_small());
-                let reply = async move { frame(&call, &connection, commit.await) };
-                if is_small { Reply::acknowledgement(reply) } else { Reply::later(reply) }
-            }
-            Self::Unconfirmed(writes) => {
-                let connection = connection.clone();
-                Reply::later(async move {
-                    let response = writes.confirm(&call.state).await;
-                    frame(&call, &connection, response)
-                })
-            }
-            Self::NoAnswer(response) => {
-                call.note_errors(&response, Delivery::Dropped);
-                call.finish();
-                first_error(&response).map_or(Reply::None, |reason| Reply::Close(reason.into()))
-            }
-        }
-    }
 }

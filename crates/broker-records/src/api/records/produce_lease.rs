@@ -67,9 +67,11 @@ impl UnconfirmedWrites {
             else {
                 return false;
             };
-            now.leader_epoch == then.leader_epoch
+            // A relayed partition begins an epoch with each change of its ISR.
+            now.leader == then.leader
                 && !standing.affects(now.isr.iter().chain(&now.eligible))
-                && replica(state, topic_id, index).is_some_and(|it| !it.is_stale_leader())
+                && replica(state, topic_id, index)
+                    .is_some_and(|it| it.has_led_since(then.leader_epoch) && !it.is_stale_leader())
         };
         for (topic_id, answer) in doubtful {
             if !(has_lease && still_leads(topic_id, answer.index)) {

@@ -26,6 +26,7 @@ use ottla_transport::server::{ConnectionInfo, Reply};
 use crate::api::leaders::CurrentLeaders;
 use crate::api::records::fetch::find_topic;
 use crate::api::records::fetch_sessions::TopicRef;
+use crate::api::relay::share::{RemoteAnswer, RemoteShares, acknowledged};
 use crate::api::request::{RawRequest, decode};
 use crate::api::state::State;
 
@@ -101,16 +102,19 @@ impl Requester {
     }
 
     /// Applies a request's acknowledgements, and then releases the member's other locks if its session has ended.
-    pub fn acknowledge<'a>(
+    pub(super) fn acknowledge<'a>(
         &self,
         member: &Member,
         settings: &Arc<ShareSettings>,
         request: Acknowledging<impl Iterator<Item = (PartitionId, WireBatch<'a>)>>,
+        remote: Option<&RemoteShares>,
     ) -> Acknowledged {
         let mut by_partition = BTreeMap::<PartitionId, Vec<WireBatch<'_>>>::new();
         for (id, batch) in request.batches {
             by_partition.entry(id).or_default().push(batch);
         }
+        let forwarded =
+            remote.map(|it| it.acknowledge(&mut by_partition, request.may_renew)).unwrap_or_default();
         let apply = |id, batches: &[WireBatch<'_>]| -> Result<Option<Stored>, Refusal> {
             let partition = self.partition(id)?;
             let acknowledgements = parse(batches, request.may_renew)?;
@@ -122,7 +126,7 @@ impl Requester {
         if request.epoch == CLOSING_EPOCH {
             self.state.share_partitions.release(member);
         }
-        Acknowledged(applied)
+        Acknowledged { applied, forwarded }
     }
 }
 
@@ -133,14 +137,21 @@ pub struct Acknowledging<I> {
     pub batches: I,
 }
 
-/// Acknowledgements that were applied or refused.
-pub struct Acknowledged(Vec<(PartitionId, Result<Option<Stored>, Refusal>)>);
+/// Acknowledgements that were applied, refused, or forwarded to their leaders.
+pub struct Acknowledged {
+    applied: Vec<(PartitionId, Result<Option<Stored>, Refusal>)>,
+    forwarded: Vec<(Vec<PartitionId>, RemoteAnswer)>,
+}
 
 impl Acknowledged {
     /// Waits until they are stored. Returns an outcome for each partition, with the code NONE for success.
     pub async fn stored(self) -> BTreeMap<PartitionId, Refusal> {
         let mut outcomes = BTreeMap::new();
-        for (id, applied) in self.0 {
+        for (ids, answer) in self.forwarded {
+            let mut parts = answer.await;
+            outcomes.extend(ids.into_iter().map(|id| (id, acknowledged(parts.remove(&id)))));
+        }
+        for (id, applied) in self.applied {
             let outcome = match applied {
                 Ok(Some(stored)) => {
                     let stored = stored.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower));
@@ -216,7 +227,7 @@ fn handle(requester: &Requester, request: &ShareAcknowledgeRequest) -> Result<(A
         return Err(ErrorCode::InvalidShareSessionEpoch.into());
     }
     let (connection, named, forgotten) = (&*requester.connection, Vec::new(), Vec::new());
-    let round = share.sessions.advance(SessionRequest {
+    let mut round = share.sessions.advance(SessionRequest {
         connection,
         group_id,
         member_id,
@@ -233,12 +244,16 @@ fn handle(requester: &Requester, request: &ShareAcknowledgeRequest) -> Result<(A
     });
     let settings = share.settings(&requester.image, group_id);
     let acknowledging = Acknowledging { epoch, may_renew: request.is_renew_ack, batches };
-    Ok((requester.acknowledge(&round.member, &settings, acknowledging), lock_timeout_ms(&settings)))
+    let remote = RemoteShares::split(&requester.state, &requester.connection, &mut round, epoch);
+    Ok((
+        requester.acknowledge(&round.member, &settings, acknowledging, remote.as_ref()),
+        lock_timeout_ms(&settings),
+    ))
 }
 
 fn respond(requester: &Requester, outcomes: BTreeMap<PartitionId, Refusal>) -> ShareAcknowledgeResponse {
     let image = requester.state.image();
-    let mut leaders = CurrentLeaders::new(&requester.state, &image, requester.connection.listener());
+    let mut leaders = CurrentLeaders::new(&requester.state, &image, &requester.connection);
     let mut responses = Vec::<ShareAcknowledgeTopicResponse>::new();
     for ((topic_id, partition_index), Refusal { code, text }) in outcomes {
         let (leader_id, leader_epoch) = leaders.find_by_id(&topic_id, partition_index, code.code());

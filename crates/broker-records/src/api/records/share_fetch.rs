@@ -1,5 +1,7 @@
 //! Handles ShareFetch: applies its acknowledgements, locks records for the member while those are being stored, and waits if there are none.
 
+mod forwarding;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,6 +9,7 @@ use std::time::Duration;
 
 use ottla_broker_clients::admission::quotas::Meter;
 use ottla_broker_clients::metrics::refusals::BudgetKind;
+use ottla_broker_clients::metrics::zones::Cause;
 use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_coordination::share::deliveries::{Acquired, Deliveries, Wanted};
 use ottla_broker_coordination::share::sessions::{
@@ -34,7 +37,9 @@ use crate::api::records::fetch::{is_lasting, synced, until_bucket};
 use crate::api::records::share_acknowledge::{
     Acknowledged, Acknowledging, Refusal, Requester, lock_timeout_ms,
 };
+use crate::api::relay::share::{RemoteParts, RemoteShares};
 use crate::api::request::{RawRequest, decode};
+use crate::api::zones::ZoneCounter;
 use crate::limits::SHARE_READ_BYTES_MAX;
 
 /// The values of `ShareAcquireMode` (KIP-1206).
@@ -59,6 +64,8 @@ struct ShareFetch {
     awaits_bucket: AtomicBool,
     /// The time from the latest pass until a delayed record is due; `u64::MAX` if there is none.
     due_in_ms: AtomicU64,
+    /// The partitions for which this broker is an entry of the relay. They are not in `session`.
+    remote: Option<RemoteShares>,
 }
 
 /// A partition of the session that is due.
@@ -83,16 +90,16 @@ pub fn serve(raw: RawRequest<'_>) -> Result<Reply, String> {
     let deadline = Instant::now() + max_wait;
     Ok(match handle(requester, call.meter.clone(), &request, deadline) {
         Ok((mut fetch, acknowledged)) => Reply::long_poll(async move {
-            let parts = fetch.acquire().await;
+            let (parts, remote) = fetch.acquire_anywhere().await;
             if parts.is_empty() && fetch.lacks_room() {
                 call.remember(LIMIT_REACHED, NO_ROOM_FOR_DELIVERIES);
             }
             if let Some(meter) = &call.meter {
-                meter.charge_fetched(
-                    parts.values().flatten().map(|acquired| acquired.slice.len_bytes()).sum(),
-                );
+                let local = parts.values().flatten().map(|acquired| acquired.slice.len_bytes());
+                meter
+                    .charge_fetched(local.chain(remote.values().map(|data| data.records.size_bytes())).sum());
             }
-            let (response, slices) = fetch.respond(parts, acknowledged.stored().await);
+            let (response, slices) = fetch.respond(parts, remote, acknowledged.stored().await);
             call.spliced(&response, slices)
         }),
         Err(Refusal { code, text }) => {
@@ -139,7 +146,7 @@ fn handle(
         return Err(Refusal::invalid("the request that opens a session must not acknowledge records"));
     }
     let forgotten = request.forgotten_topics_data.iter();
-    let session = share.sessions.advance(SessionRequest {
+    let mut session = share.sessions.advance(SessionRequest {
         connection: &requester.connection,
         group_id,
         member_id,
@@ -152,7 +159,8 @@ fn handle(
     share.revalidate(group_id, &session.added);
     let settings = share.settings(&requester.image, group_id);
     let acknowledging = Acknowledging { epoch, may_renew: request.is_renew_ack, batches };
-    let acknowledged = requester.acknowledge(&session.member, &settings, acknowledging);
+    let remote = RemoteShares::split(&requester.state, &requester.connection, &mut session, epoch);
+    let acknowledged = requester.acknowledge(&session.member, &settings, acknowledging, remote.as_ref());
     let max_bytes =
         (request.max_bytes.unsigned_abs() as usize).min(requester.state.config.fetch_max_bytes as usize);
     let fetch = ShareFetch {
@@ -172,6 +180,7 @@ fn handle(
         deadline,
         awaits_bucket: AtomicBool::new(false),
         due_in_ms: AtomicU64::new(u64::MAX),
+        remote,
     };
     Ok((fetch, acknowledged))
 }
@@ -415,12 +424,19 @@ impl ShareFetch {
     fn respond(
         &self,
         mut parts: Parts,
+        mut remote: RemoteParts,
         mut acknowledged: BTreeMap<PartitionId, Refusal>,
     ) -> (ShareFetchResponse, Vec<LogSlice>) {
         let (state, image) = (&self.requester.state, self.requester.state.image());
-        let mut leaders = CurrentLeaders::new(state, &image, self.requester.connection.listener());
-        let mut ids: Vec<_> =
-            parts.keys().chain(acknowledged.keys()).chain(&self.session.added).copied().collect();
+        let mut leaders = CurrentLeaders::new(state, &image, &self.requester.connection);
+        let counter = ZoneCounter::new(state, &self.requester.connection, "", Cause::Consumers);
+        let mut ids: Vec<_> = parts
+            .keys()
+            .chain(remote.keys())
+            .chain(acknowledged.keys())
+            .chain(&self.session.added)
+            .copied()
+            .collect();
         ids.sort_unstable();
         ids.dedup();
         let (mut responses, mut slices) = (Vec::<ShareFetchableTopicResponse>::new(), Vec::new());
@@ -442,8 +458,16 @@ impl ShareFetch {
                     data.acquired_records = acquired.collect();
                 }
                 Some(Err(code)) => data.error_code = code.code(),
-                None => {}
+                None => {
+                    if let Some(PartitionData { error_code, records, acquired_records, .. }) =
+                        remote.remove(&id)
+                    {
+                        let records = if acquired_records.is_empty() { data.records } else { records };
+                        data = PartitionData { error_code, records, acquired_records, ..data };
+                    }
+                }
             }
+            counter.count(topic_id, data.records.size_bytes());
             if let Some(Refusal { code, text }) = acknowledged.remove(&id) {
                 (data.acknowledge_error_code, data.acknowledge_error_message) = (code.code(), text);
             }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_cluster::links::Traffic;
+use ottla_partition::relay::cache;
 use ottla_partition::sessions::follower::{FollowerSession, Notice};
 use ottla_partition::sessions::lanes::{BULK_LANES_MAX, Lane, LaneCommand, LaneEvent};
 use ottla_protocol::generated::fetch::FetchResponse;
@@ -307,7 +308,8 @@ impl Fetcher {
 
     fn handle(&mut self, number: u64, frame: bytes::Bytes) -> Result<(), FetcherError> {
         self.note_response(frame.len());
-        let response: FetchResponse = decoded(frame, ApiKey::Fetch, FETCH_VERSION)?;
+        let mut response: FetchResponse = decoded(frame, ApiKey::Fetch, FETCH_VERSION)?;
+        cache::resolve(&mut response, |id| self.shared.objects().get(id));
         let syncs = self.shared.observer.syncs.batch();
         self.session
             .handle(&syncs, number, &response, clock::now(), &mut tell)

@@ -38,6 +38,7 @@ use ottla_cluster::image::{MetadataDelta, MetadataImage};
 use ottla_cluster::links::{BrokerLinks, SILENCE_MS};
 use ottla_drivers::reconcile::ReplicationRates;
 use ottla_partition::Partition;
+use ottla_partition::relay::cache::ObjectCache;
 use ottla_partition::sessions::lanes::{Lane, LaneCommand, LaneEvent};
 use ottla_partition::sessions::throttle::TakesTurns;
 use ottla_protocol::ids::{BrokerId, Uuid};
@@ -85,6 +86,8 @@ struct Shared {
     links: Mutex<BrokerLinks>,
     /// When each follower was last sent records, by the steady clock. Guards nothing else.
     served_ms: Mutex<BTreeMap<BrokerId, i64>>,
+    /// The objects of the relay that are in memory. A leaf.
+    objects: Mutex<ObjectCache>,
     leader_throttle: Throttle,
     follower_throttle: Throttle,
     metrics: Arc<Metrics>,
@@ -137,6 +140,10 @@ impl Shared {
         self.broker_epoch.load(Ordering::Relaxed)
     }
 
+    fn objects(&self) -> MutexGuard<'_, ObjectCache> {
+        self.objects.lock().expect("no code panics while it holds the objects")
+    }
+
     fn served_ms(&self) -> MutexGuard<'_, BTreeMap<BrokerId, i64>> {
         self.served_ms.lock().expect("no code panics while it holds the times of the followers")
     }
@@ -168,6 +175,7 @@ impl Replication {
             served_anew_at,
             links: Mutex::new(BrokerLinks::new(SILENCE_MS)),
             served_ms: Mutex::default(),
+            objects: Mutex::default(),
             leader_throttle: Throttle::new(),
             follower_throttle: Throttle::new(),
             metrics,
@@ -203,6 +211,11 @@ impl Replication {
     /// broker begins to serve, its earlier reports are evaluated again, and later ones must not be judged by an older image.
     pub fn serving_epoch(&self, id: BrokerId) -> Option<i64> {
         self.serving.read().expect("no code panics while it holds the brokers").get(&id).copied()
+    }
+
+    /// The objects of the relay from which references are resolved.
+    pub fn objects(&self) -> MutexGuard<'_, ObjectCache> {
+        self.shared.objects()
     }
 
     /// TLS configuration for connections to other brokers, if they use TLS.

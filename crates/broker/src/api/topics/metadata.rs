@@ -121,7 +121,9 @@ fn describe(
             id.0
         }
     });
-    let leaders = LeaderView::new(state, image).with_isolated_leader(isolated_leader);
+    let leaders = LeaderView::new(state, image)
+        .with_isolated_leader(isolated_leader)
+        .with_zone(state.zones.for_routing(connection, ""));
     let unreachable = match version {
         LISTENER_NOT_FOUND_SINCE.. => ErrorCode::ListenerNotFound,
         _ => ErrorCode::LeaderNotAvailable,

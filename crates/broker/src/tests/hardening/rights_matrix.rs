@@ -205,7 +205,8 @@ impl Matrix<'_> {
 fn can_be_allowed(principal: &str, api: ApiKey, version: i16) -> bool {
     let is_for_brokers = matches!(
         (api, version),
-        (ApiKey::CallRegistry | ApiKey::ReachBroker, _) | (ApiKey::AddPartitionsToTxn, 4..)
+        (ApiKey::CallRegistry | ApiKey::ReachBroker | ApiKey::LoadRelayObject | ApiKey::ActForClient, _)
+            | (ApiKey::AddPartitionsToTxn, 4..)
     );
     !(is_for_brokers && principal.starts_with("Group:"))
 }

@@ -19,7 +19,7 @@ use ottla_broker_replicas::partitions::reconciler::Reconciler;
 use ottla_broker_replicas::partitions::repair;
 use ottla_broker_replicas::partitions::replication::isr::{IsrAnswer, IsrController};
 use ottla_cluster::config::ConfigMap;
-use ottla_cluster::features::{OTTLA_FEATURE, OTTLA_FEATURE_LEVEL_MIN};
+use ottla_cluster::features::{OTTLA_FEATURE, OTTLA_FEATURE_LEVEL, OTTLA_FEATURE_LEVEL_MIN};
 use ottla_cluster::image::{MetadataDelta, MetadataImage, MetadataRecord, PartitionImage};
 use ottla_controller::{Context, Controller, Outcome, Settings, SoftState};
 use ottla_coordinator::{Coordinator, CoordinatorHandle, CoordinatorOptions};
@@ -41,6 +41,7 @@ use ottla_protocol::generated::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use ottla_protocol::generated::records::FeatureLevelRecord;
+use ottla_protocol::generated::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_storage::descriptors::Descriptors;
 use ottla_storage::directory::{Identity, LogDirectory};
@@ -214,6 +215,16 @@ impl Metadata {
         let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
         let response = self.decide(|controller, _, _, _| controller.incremental_alter_configs(&request));
         assert_eq!(response.responses[0].error_message, None);
+    }
+
+    /// Raises the feature level from that of the last release to this program's.
+    pub fn finalize(&self) {
+        let (feature, max_version_level) = (OTTLA_FEATURE.into(), OTTLA_FEATURE_LEVEL);
+        let update = FeatureUpdateKey { feature, max_version_level, upgrade_type: 1, ..Default::default() };
+        let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+        let response =
+            self.decide(|controller, _, _, _| controller.update_features(&request, &BTreeMap::new()));
+        assert_eq!(response.error_message, None);
     }
 
     pub fn alter_copies(&self, request: &AlterCopiesRequest) -> AlterCopiesResponse {

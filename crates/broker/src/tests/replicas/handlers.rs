@@ -26,6 +26,7 @@ use crate::api::cluster::describe_log_dirs;
 use crate::api::groups::offset_fetch;
 use crate::api::topics::metadata;
 use crate::tests::replicas::cluster::Cluster;
+use crate::tests::replicas::support::connection_on;
 use crate::tests::replicas::support::until;
 
 /// So many compressed batches of one record for partition 0 of `t`, or of the topic with that id.
@@ -38,8 +39,8 @@ fn batches(topic_id: Uuid, count: usize) -> ProduceRequest {
     ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() }
 }
 
-fn arrival() -> Arrival {
-    Arrival { connection_id: 0, received: std::time::Instant::now(), may_sync_here: false }
+fn arrival(connection: &Arc<ConnectionInfo>) -> Arrival<'_> {
+    Arrival { connection, received: std::time::Instant::now(), may_sync_here: false }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,7 +52,7 @@ async fn of_many_compressed_batches_few_are_checked_on_the_connections_thread() 
     let handle = |topic: &'static str, count| {
         let mut request = batches(Uuid::ZERO, count);
         request.topic_data[0].name = topic.into();
-        produce::handle(state, arrival(), state.image(), request, 12, None)
+        produce::handle(state, arrival(&connection_on("PLAINTEXT")), state.image(), request, 12, None)
     };
     let few = usize::try_from(REQUEST_INLINE_BYTES_MAX / DECOMPRESSED_INLINE_BYTES.start()).unwrap();
     // These are decompressed, and refused for lack of a key. Appends would also be deferred if a busy machine makes the disk look slow.
@@ -149,7 +150,14 @@ async fn topics_are_looked_up_where_rights_were_judged() {
     until("the topic", || with.image().topic_by_name("t").is_some()).await;
     let topic_id = with.image().topic_by_name("t").unwrap().id;
 
-    let produced = produce::handle(with, arrival(), without.image(), batches(topic_id, 1), 13, None);
+    let produced = produce::handle(
+        with,
+        arrival(&connection_on("PLAINTEXT")),
+        without.image(),
+        batches(topic_id, 1),
+        13,
+        None,
+    );
     let Ok(ProduceReply::Now(response)) = produced else { panic!("acks=1 waits for nobody") };
     let answer = &response.responses[0].partition_responses[0];
     assert_eq!(answer.error_code, ErrorCode::UnknownTopicId.code(), "nobody has judged a right to it");

@@ -16,6 +16,7 @@ use ottla_storage::files::faulty::{Fault, Operation};
 use ottla_transport::client::Client;
 
 use crate::tests::replicas::cluster::{Cluster, Node};
+use crate::tests::replicas::support::connection_on;
 use crate::tests::replicas::support::{batch, until};
 
 /// What is said of partition 0: an error, its leader with the epoch, and the addresses of brokers.
@@ -110,7 +111,9 @@ async fn nobody_is_sent_to_a_leader_without_the_clients_listener_or_back_to_who_
     let image = other.state.image();
     let topic = image.topic_by_name("t").unwrap();
     let find = |at: &Node, listener: &str, code: ErrorCode| {
-        CurrentLeaders::new(&at.state, &image, listener).find(topic, 0, code.code()).map(|led| led.leader.0)
+        CurrentLeaders::new(&at.state, &image, &connection_on(listener))
+            .find(topic, 0, code.code())
+            .map(|led| led.leader.0)
     };
     assert_eq!(find(other, "PLAINTEXT", ErrorCode::NotLeaderOrFollower), Some(leader.id));
     assert_eq!(find(other, "ADDED", ErrorCode::NotLeaderOrFollower), None);

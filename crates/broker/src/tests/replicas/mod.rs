@@ -17,6 +17,7 @@ mod lanes;
 mod leaders;
 mod lifecycle;
 mod registry;
+mod relay;
 mod replication;
 mod request_order;
 mod settings;

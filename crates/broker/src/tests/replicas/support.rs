@@ -1,5 +1,6 @@
 //! The requests that the tests send.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_protocol::generated::ErrorCode;
@@ -18,6 +19,7 @@ use ottla_protocol::records::{Batches, Builder, Compression, DecompressLimit};
 use ottla_protocol::wire::Records;
 use ottla_test_support::TimedOut;
 use ottla_transport::client::Client;
+use ottla_transport::server::ConnectionInfo;
 
 use crate::tests::replicas::cluster::Cluster;
 
@@ -36,6 +38,12 @@ pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
         TimedOut::check(deadline, what);
         pause().await;
     }
+}
+
+/// A client's connection, for a handler that is called directly.
+pub fn connection_on(listener: &str) -> Arc<ConnectionInfo> {
+    let address = ([127, 0, 0, 1], 1).into();
+    Arc::new(ConnectionInfo::new(0, address, address, listener.into()))
 }
 
 pub fn batch(values: &[String]) -> Vec<u8> {

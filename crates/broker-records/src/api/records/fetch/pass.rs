@@ -10,7 +10,7 @@ use ottla_partition::sessions::fetch_wait::PassSummary;
 use ottla_partition::wait::Waiter;
 use ottla_partition::{Partition, PartitionError, PartitionKey};
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::generated::fetch::AbortedTransaction;
+use ottla_protocol::generated::fetch::{AbortedTransaction, PartitionData};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 use ottla_storage::log::LogSlice;
 
@@ -54,6 +54,8 @@ pub(super) struct Part {
     pub diverging: Option<Divergence>,
     /// Set if the records are in the bucket.
     pub awaited: Option<Box<Awaited>>,
+    /// The leader's result, which replaces the error in `read`.
+    pub forwarded: Option<Box<PartitionData>>,
 }
 
 /// The result of a pass.
@@ -226,7 +228,7 @@ impl Fetch {
             };
             read.map_err(|error| self.refuse(partition, &error, pass))
         });
-        Part { due, read, source, preferred: None, diverging, awaited }
+        Part { due, read, source, preferred: None, diverging, awaited, forwarded: None }
     }
 
     fn refuse(&self, partition: &Partition, error: &PartitionError, pass: &mut Pass) -> ErrorCode {

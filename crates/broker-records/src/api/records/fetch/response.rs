@@ -1,5 +1,6 @@
 //! Builds the response to a fetch from its last pass, and counts it.
 
+use ottla_broker_clients::metrics::zones::Cause;
 use ottla_broker_clients::observations::history::Traffic;
 use ottla_broker_clients::observations::recent::is_id_of_inspector;
 use ottla_partition::read::{Divergence, Read};
@@ -16,6 +17,7 @@ use super::Fetch;
 use super::pass::Pass;
 use crate::api::leaders::CurrentLeaders;
 use crate::api::records::fetch_sessions::TopicRef;
+use crate::api::zones::ZoneCounter;
 
 /// First Fetch version whose responses contain the leaders' addresses (KIP-951). The leader's id could be sent since version 12, but Kafka
 /// does not do so either.
@@ -40,6 +42,9 @@ impl Fetch {
             if let Some(Divergence { epoch, end }) = part.diverging {
                 data.diverging_epoch =
                     EpochEndOffset { epoch: epoch.0, end_offset: end.0, ..Default::default() };
+            }
+            if let Some(forwarded) = part.forwarded {
+                data = *forwarded;
             }
             // In a session's order, partitions of one topic may be apart. Only adjacent ones share an entry.
             if last_topic.as_ref() != Some(topic) {
@@ -67,7 +72,18 @@ impl Fetch {
             meter.charge_fetched(bytes);
         }
         state.metrics.fetched_bytes.add(bytes as u64);
-        if bytes == 0 || is_id_of_inspector(self.call.sender().client_id) {
+        if bytes == 0 {
+            return;
+        }
+        let counter = ZoneCounter::new(state, &self.call.connection, &self.client_rack, Cause::Consumers);
+        for part in &pass.parts {
+            let local = part.read.as_ref().ok().and_then(|read| read.slice.as_ref()).map(LogSlice::len_bytes);
+            let bytes = local.or_else(|| Some(part.forwarded.as_ref()?.records.size_bytes()));
+            if let (Ok(partition), Some(bytes)) = (&part.due.replica, bytes) {
+                counter.count(partition.key().topic_id, bytes);
+            }
+        }
+        if is_id_of_inspector(self.call.sender().client_id) {
             return;
         }
         let mut total = Traffic::default();
@@ -85,7 +101,7 @@ impl Fetch {
     /// Names the leaders of partitions that other brokers lead, so that the client goes there directly.
     fn name_leaders(&self, response: &mut FetchResponse) {
         let (state, image) = (&self.call.state, self.call.state.image());
-        let mut leaders = CurrentLeaders::new(state, &image, self.call.connection.listener());
+        let mut leaders = CurrentLeaders::new(state, &image, &self.call.connection);
         for topic in &mut response.responses {
             let Some(known) = leaders.topic(&topic.topic, &topic.topic_id) else { continue };
             for data in &mut topic.partitions {

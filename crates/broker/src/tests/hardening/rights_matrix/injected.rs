@@ -20,7 +20,7 @@ use crate::tests::hardening::support::{NONE, versions_for};
 const INJECTED: ErrorCode = ErrorCode::DelegationTokenExpired;
 
 /// The APIs for which rules are refused.
-const NOT_OF_CLIENTS: [ApiKey; 8] = [
+const NOT_OF_CLIENTS: [ApiKey; 10] = [
     ApiKey::InitializeShareGroupState,
     ApiKey::ReadShareGroupState,
     ApiKey::WriteShareGroupState,
@@ -28,6 +28,8 @@ const NOT_OF_CLIENTS: [ApiKey; 8] = [
     ApiKey::ReadShareGroupStateSummary,
     ApiKey::ReportDurable,
     ApiKey::ReachBroker,
+    ApiKey::LoadRelayObject,
+    ApiKey::ActForClient,
     ApiKey::ManageFaults,
 ];
 

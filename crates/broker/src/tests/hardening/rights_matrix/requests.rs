@@ -579,6 +579,16 @@ async fn cluster(matrix: &mut Matrix<'_>) {
             reach_broker::ReachBrokerRequest { broker_id: 1, ..Default::default() }
         })
         .await;
+    matrix
+        .each_answered::<_, load_relay_object::LoadRelayObjectResponse>(never, |_, _| {
+            load_relay_object::LoadRelayObjectRequest::default()
+        })
+        .await;
+    matrix
+        .each_answered::<_, act_for_client::ActForClientResponse>(never, |_, _| {
+            act_for_client::ActForClientRequest::default()
+        })
+        .await;
 }
 
 async fn quorum(matrix: &mut Matrix<'_>) {
