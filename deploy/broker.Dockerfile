@@ -1,6 +1,8 @@
 # An image with only the broker, which also runs as a coordinator: `make images` builds the static binary and puts it beside this file.
 FROM scratch
 COPY --chown=65532:65532 data /var/lib/ottla
+# For a volume that several brokers share in place of a bucket.
+COPY --chown=65532:65532 data /var/lib/ottla-bucket
 # Data directories of Kafka's common images: a new volume that their compose files mount there gets this owner.
 COPY --chown=65532:65532 data /tmp
 COPY --chown=65532:65532 data /tmp/kafka-logs

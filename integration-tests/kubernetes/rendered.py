@@ -76,6 +76,8 @@ REFUSED = [
     (topic({"retention.ms": "1;b"}), "a semicolon in retention.ms"),
     (topic({"cleanup.policy": "delete"}, cleanupPolicy="compact"), "both cleanupPolicy and"),
     (topic({"remote.storage.enable": True}), "needs tieredStorage.url"),
+    (topic({"ottla.relay.enable": True}) | {"tieredStorage": {"url": "s3://a"}}, "needs zones.enabled"),
+    (topic({"ottla.relay.enable": True}) | {"zones": {"enabled": True}}, "needs tieredStorage.url"),
     ({"image": {"tag": 1.10}}, "image.tag: put it in quotes"),
     ({"image": {"registry": "https://example.com"}}, "image.registry: leave out the scheme"),
     ({"image": {"registry": "example.com", "repository": "example.com/b"}}, "leave out image.registry"),
@@ -260,6 +262,13 @@ class Chart(unittest.TestCase):
             {"disruptionBudget": {"enabled": False}, "brokers": {"resources": resources}},
         ):
             self.assertNotIn("annotations", render(values)[0]["metadata"])
+
+    def test_the_example_of_the_relay_has_racks_a_bucket_and_networks(self):
+        values = yaml.safe_load((EXAMPLES / "relay.yaml").read_text())
+        self.assertIn("topology.kubernetes.io/zone", setting(values, "broker.rack"))
+        self.assertEqual(setting(values, "ottla.remote.storage"), "s3://example/ottla")
+        self.assertIn("1a=10.0.0.0/20,eu-central-1b=", setting(values, "ottla.rack.networks"))
+        self.assertIn("ottla.relay.enable=true", setting(values, "ottla.create.topics"))
 
     def test_ipv6_addresses_are_advertised_in_brackets(self):
         for host, told in ("", "[$(HOST_IP)]"), ("fd00::1", "[fd00::1]"), ("[fd00::1]", "[fd00::1]"), ("a", "a"):

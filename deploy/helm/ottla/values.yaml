@@ -213,6 +213,7 @@ networkPolicy:
 # Further objects to install with the release. An entry that is a string is rendered as a template.
 extraObjects: []
 
+# The bucket for tiered topics. With zones.enabled, it also serves relayed topics: see examples/relay.yaml.
 tieredStorage:
   # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
   url: ""

@@ -13,6 +13,13 @@
 {{- fail (printf "topics: %s has both cleanupPolicy and cleanup.policy" $topic.name) }}
 {{- else if and (eq $key "remote.storage.enable") (eq $text "true") (not (or $.Values.tieredStorage.url (get ($.Values.settings | default dict) "ottla.remote.storage"))) }}
 {{- fail (printf "topics: %s needs tieredStorage.url for %s" $topic.name $key) }}
+{{- else if and (eq $key "ottla.relay.enable") (eq $text "true") }}
+{{- $given := $.Values.settings | default dict }}
+{{- if not (or $.Values.zones.enabled (get $given "broker.rack")) }}
+{{- fail (printf "topics: %s needs zones.enabled for %s" $topic.name $key) }}
+{{- else if not (or $.Values.tieredStorage.url (get $given "ottla.remote.storage") (get $given "ottla.relay.storage")) }}
+{{- fail (printf "topics: %s needs tieredStorage.url for %s" $topic.name $key) }}
+{{- end }}
 {{- end }}
 {{- $settings = printf "%s=%s" $key $text | append $settings }}
 {{- end }}

@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ottla_integration_tests::broker::free_port;
+use ottla_integration_tests::cli;
 use ottla_integration_tests::clients::{self, JavaTries};
 
 use super::engine::{self, shell};
@@ -67,6 +68,10 @@ fn the_cluster_of_the_compose_file_serves_inside_and_outside() {
     let told =
         engine::docker(&["run", "--rm", &network, "ottla", "-b", "broker-1:9092", "cluster", "brokers"]);
     assert!(told.contains("broker-3:9092"), "{told}");
+    // The relay is refused unless the brokers have racks and a bucket.
+    let addresses = outside.join(",");
+    cli::said(&addresses, &["config", "set", "topic", "composed", "ottla.relay.enable=true"]);
+    history.wait_for_progress();
     // Changes are applied to one container after the other, while the others serve.
     project.ports[2] = free_port();
     assert!(project.run(&[]), "the change is made");
