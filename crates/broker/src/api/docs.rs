@@ -34,7 +34,7 @@ or the permission on the topic; IdempotentWrite or Write on any topic.
   count towards `producer_byte_rate`.
 * ExplainClients (`ottla group why`) tells whoever may describe a group what any consumer did in the last ten minutes, since a fetch names
   no group. It shows only topics that the user may describe, and principals only with Describe on the cluster.
-* ExplainBroker (`ottla errors`, `topic why`) gives everybody their own errors. Those of others, failed logins, budgets and the broker's
+* ExplainBroker (`ottla errors`, `topic why`) gives everybody their own errors. Those of others, failed logins, budgets, usage (`ottla cost`) and the broker's
   release need Describe on the cluster, and the list of a topic's producers needs Describe on that topic. Its history (`ottla top`, the
   console's charts) leaves out the topics and groups that the user may not describe, and without Describe on the cluster the clients of
   other users.

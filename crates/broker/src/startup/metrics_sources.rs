@@ -76,6 +76,8 @@ pub(crate) fn connect(shell: &Shell, state: &Arc<State>, server: &Server, handle
         let image = images.borrow().clone();
         image.tiered_topics().map(|topic| (topic.name.clone(), uploaded_bytes(topic, me))).collect()
     });
+    let images = state.partitions.images.clone();
+    shell.metrics.zones.set_image(move || images.borrow().clone());
     connect_budgets(state, server);
     connect_health(shell, state, handle);
     let state = Arc::downgrade(state);

@@ -1,9 +1,10 @@
 //! ExplainBroker, an API of Ottla's own: returns the errors, writers and history that this broker remembers, its budgets, closed topics, its bucket,
-//! and what is wrong with its storage and its links.
+//! what is wrong with its storage and its links, and its usage of zones and buckets.
 
 mod availability;
 mod disks;
 mod history;
+mod usage;
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -15,25 +16,30 @@ use ottla_broker_clients::metrics::budgets::BudgetView;
 use ottla_broker_clients::observations::recent::{Sender, cut};
 use ottla_broker_clients::security::authorization::Access;
 use ottla_broker_coordination::handler_response::HandlerResponse;
+use ottla_broker_node::config::effective;
 use ottla_broker_records::api::request::RawRequest;
 use ottla_broker_records::api::state::State;
 use ottla_broker_replicas::partitions::tiering::NO_BUCKET;
 use ottla_broker_replicas::partitions::{Partitions, repair};
 use ottla_cluster::acl::{Operation, ResourceType};
 use ottla_cluster::image::MetadataImage;
+use ottla_process::metrics::signed;
 use ottla_protocol::field_values::broker_problem;
 use ottla_protocol::generated::explain_broker::{
     ClosedTopic, ExplainBrokerRequest, ExplainBrokerResponse, ExplainedBudget, ExplainedError,
     ExplainedProblem, ExplainedWarning, ExplainedWriter, WantedErrors,
 };
 use ottla_protocol::generated::{ApiKey, ErrorCode};
-use ottla_protocol::text::counted;
+use ottla_protocol::text::{counted, span};
 use ottla_protocol::wire::{Str, Writer};
 use ottla_transport::server::Reply;
 use ottla_transport::tls;
 
 use crate::api::guard::{Guarded, Verdict, code, text};
 use crate::api::respond::Respond as _;
+
+/// A shorter fault of the relay is no warning.
+const RELAY_FAULT_WARNING_MS: u64 = 60_000;
 
 /// What the caller may see. It is applied before the conditions and limits, which would otherwise tell of the rest.
 struct View {
@@ -139,8 +145,13 @@ fn warnings(state: &State) -> Vec<ExplainedWarning> {
     });
     let texts = partitions.logs.online().filter_map(|directory| directory.truncation_warning());
     let clock = partitions.logs.clock.read().problem.filter(|it| !it.is_certain());
+    let relay = state.metrics.relay.current_fault().filter(|(_, ms)| *ms >= RELAY_FAULT_WARNING_MS);
+    let relay = relay.map(|(fault, ms)| {
+        format!("relayed records have been sent directly for {}: {fault}", span(signed(ms)))
+    });
     texts
         .map(|text| ("records-set-aside", text))
+        .chain(relay.map(|text| ("relay", text)))
         .chain(keys.map(|text| ("unusable-keys", text)))
         .chain(clock.map(|it| (broker_problem::CLOCK, it.to_string())))
         .map(|(kind, text)| ExplainedWarning {
@@ -188,6 +199,14 @@ fn handle(
         response.warnings = warnings(state);
         response.disks = disks::explain(&state.partitions, image, &request.written_topics);
         response.availability = Some(availability::explain(state, image, view, &request.written_topics));
+    }
+    if request.include_usage {
+        response.usage = Some(usage::explain(state, image, view, (&mut budget, version)));
+    }
+    if (request.include_problems || request.include_usage)
+        && let Some((fault, duration_ms)) = state.metrics.relay.current_fault()
+    {
+        (response.relay_fault, response.relay_fault_ms) = (Some(fault.into()), signed(duration_ms));
     }
     if request.include_closed_topics {
         let closed = image.topics().filter(|topic| topic.is_closed() && view.sees_topic(&topic.name));
@@ -288,6 +307,22 @@ fn writers(
             ..Default::default()
         })
     });
+    // These have entries of their own, since their broker may be only the entry.
+    let is_relayed = |topic: &&Str| effective::topic(&state.config, image, topic).is_relayed;
+    let limited = state.metrics.zones.pipelines.limited(|entry| {
+        let sender = &entry.sender;
+        Some(ExplainedWriter {
+            topic: names.get(&entry.value).copied().filter(|_| view.sees(sender)).filter(is_relayed)?.clone(),
+            client_id: (*sender.client_id).into(),
+            principal: sender.user.as_deref().unwrap_or_default().into(),
+            host: sender.host.to_string().into(),
+            first_timestamp_ms: entry.noted_ms,
+            last_timestamp_ms: entry.noted_ms,
+            waits_for_relay: true,
+            ..Default::default()
+        })
+    });
+    found.extend(limited);
     found.sort_by_key(|writer| Reverse(writer.last_timestamp_ms));
     (found, has_lost)
 }
@@ -316,9 +351,9 @@ impl Guarded for ExplainBrokerRequest {
     type Response = ExplainBrokerResponse;
 
     fn guard(&mut self, access: &Arc<Access>, _version: i16) -> Verdict<ExplainBrokerResponse> {
-        let kind = if (self.include_budgets || self.include_problems || self.check_remote_storage)
-            && !access.may_cluster()
-        {
+        let is_about_cluster =
+            self.include_budgets || self.include_problems || self.include_usage || self.check_remote_storage;
+        let kind = if is_about_cluster && !access.may_cluster() {
             ResourceType::Cluster
         } else if !self.written_topics.iter().all(|topic| access.may(ResourceType::Topic, topic)) {
             ResourceType::Topic

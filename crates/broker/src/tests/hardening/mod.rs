@@ -50,3 +50,4 @@ mod transaction_coordinator;
 mod transaction_traffic;
 mod transactional_offsets;
 mod transport_keys;
+mod usage;
