@@ -13,6 +13,7 @@ pub mod brokers;
 pub mod changes;
 pub mod configs;
 pub mod copies;
+pub mod cost;
 pub mod csv;
 pub mod dead_letters;
 pub mod disks;

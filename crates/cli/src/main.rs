@@ -11,6 +11,7 @@ mod config;
 mod console;
 mod consume;
 mod copy;
+mod cost;
 mod doctor;
 mod dump;
 mod errors;
@@ -164,6 +165,7 @@ async fn against_cluster(command: Command, session: &mut Session) -> Result<Exit
         Command::Table(args) => Box::pin(table::run(args.command, session)).await,
         Command::Tier(args) => tier::run(args.command, session).await,
         Command::Top(args) => top::run(args, session).await,
+        Command::Cost(args) => cost::run(args, session).await,
         Command::Errors(args) => errors::run(args, session).await,
         Command::Config(args) => config::run(args.command, session).await,
         Command::Cluster(args) => cluster::run(args.command, session).await,

@@ -17,6 +17,7 @@ use crate::consume::ConsumeArgs;
 use crate::copy::backup::BackupArgs;
 use crate::copy::migrate::MigrateArgs;
 use crate::copy::restore::RestoreArgs;
+use crate::cost::CostArgs;
 use crate::doctor::DoctorArgs;
 use crate::dump::options::DumpArgs;
 use crate::errors::ErrorsArgs;
@@ -153,6 +154,8 @@ pub enum Command {
     Schema(SchemaArgs),
     /// Shows topics, groups and clients by rate and lag: live in a terminal, or once
     Top(TopArgs),
+    /// Estimates what traffic between zones, storage and requests cost a month, and what would lower that
+    Cost(CostArgs),
     /// Lists recent errors that brokers returned to clients, with their counts and causes
     Errors(ErrorsArgs),
     /// Shows and changes settings of topics, brokers and groups

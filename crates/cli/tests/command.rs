@@ -379,6 +379,16 @@ fn a_key_that_no_topic_has_is_not_unset() {
 }
 
 #[test]
+fn against_kafka_only_the_disks_are_priced() {
+    let cluster = mock_cluster::start_with_topic([NOW; 3], &[&[1, 2, 3]]);
+    let output = run(&["cost", "-b", &cluster], "");
+    let (table, remarks) = (text(&output.stdout), text(&output.stderr));
+    assert_eq!(output.status.code(), Some(1), "{remarks}");
+    assert!(table.contains("only storage is priced") && !table.contains("Bytes a second"), "{table}");
+    assert!(remarks.contains("only Ottla's brokers count them"), "{remarks}");
+}
+
+#[test]
 fn a_password_that_stays_is_told() {
     let cluster = mock_cluster::start([NOW; 3]);
     let directory = tempfile::tempdir().unwrap();

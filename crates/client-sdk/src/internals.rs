@@ -11,7 +11,7 @@ use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesRes
 use ottla_protocol::wire::{Message, Str};
 
 pub use crate::admin::explain_broker::{
-    BrokerHealth, explain_copies, explain_health, explain_history, pending_topics, pinned,
+    BrokerHealth, explain_copies, explain_health, explain_history, explain_usage, pending_topics, pinned,
     pinned_to_connected,
 };
 pub use crate::admin::findings::diagnose;

@@ -9,6 +9,7 @@ pub(crate) enum Icon {
     Brokers,
     Check,
     Clients,
+    Cost,
     Empty,
     Groups,
     Info,
@@ -35,6 +36,7 @@ impl ToHtml for Icon {
             Icon::Brokers => "M2.25 2.5h11.5v4.5h-11.5zM2.25 9h11.5v4.5h-11.5zM4.75 4.75v.01M4.75 11.25v.01",
             Icon::Check => "M8 1.75a6.25 6.25 0 1 0 .01 0M5.3 8.2l1.9 1.9 3.5-4",
             Icon::Clients => "M3 3.25h10v7h-10zM1.5 12.75h13",
+            Icon::Cost => "M8 1.75v12.5M11.25 4h-4.25a2 2 0 0 0 0 4h2a2 2 0 0 1 0 4h-4.5",
             Icon::Empty => "M1.75 9l2-6h8.5l2 6v4h-12.5zM1.75 9h3.5l1 1.75h3.5l1-1.75h3.5",
             Icon::Groups => {
                 "M6 2.75a2.25 2.25 0 1 0 .01 0M1.75 13.5a4.25 4 0 0 1 8.5 0M10.5 3a2.2 2.2 0 0 1 0 4.1M12 9.9a4 4 0 0 1 2.25 3.6"

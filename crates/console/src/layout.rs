@@ -33,7 +33,7 @@ static ASSETS_HASH: LazyLock<u64> = LazyLock::new(|| {
     hasher.finish()
 });
 
-const NAVIGATION: [(Section, &str, &str, Icon); 12] = [
+const NAVIGATION: [(Section, &str, &str, Icon); 13] = [
     (Section::Overview, "Overview", "/", Icon::Overview),
     (Section::Brokers, "Brokers", "/brokers", Icon::Brokers),
     (Section::Topics, "Topics", "/topics", Icon::Topics),
@@ -42,6 +42,7 @@ const NAVIGATION: [(Section, &str, &str, Icon); 12] = [
     (Section::Clients, "Clients", "/clients", Icon::Clients),
     (Section::Transactions, "Transactions", "/transactions", Icon::Transactions),
     (Section::Errors, "Errors", "/errors", Icon::Alert),
+    (Section::Cost, "Cost", "/cost", Icon::Cost),
     (Section::Users, "Users", "/users", Icon::User),
     (Section::Rights, "ACLs", "/rights", Icon::Rights),
     (Section::Quotas, "Quotas", "/quotas", Icon::Quotas),

@@ -9,6 +9,7 @@ mod chart;
 mod clients;
 mod cluster_state;
 mod cookies;
+mod cost;
 mod curves;
 mod errors;
 mod format;
@@ -113,6 +114,7 @@ impl Console {
             .merge(clients::routes())
             .merge(transactions::routes())
             .merge(errors::routes())
+            .merge(cost::routes())
             .merge(access::routes());
         self.around(pages)
     }

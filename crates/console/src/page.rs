@@ -30,6 +30,7 @@ pub(crate) enum Section {
     Clients,
     Transactions,
     Errors,
+    Cost,
     Users,
     Rights,
     Quotas,

@@ -5,6 +5,7 @@ mod audit;
 mod cluster;
 mod console_forms;
 mod consume;
+mod cost;
 mod failover;
 mod find;
 mod group_types;

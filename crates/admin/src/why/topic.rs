@@ -1,6 +1,7 @@
 //! Why nothing arrives in a topic. This file asks the cluster; the `rules` are pure. Only the topic's metadata is needed: any other question
 //! may remain unanswered, and is then reported as an omission.
 
+mod pipelines;
 mod rules;
 mod saturation;
 mod size_limit;

@@ -30,6 +30,7 @@ const DESCRIBED: &[(&str, &[(&str, &str)])] = &[
         &[
             ("cluster", "Show, balance and drain brokers"),
             ("config", "Show and change settings"),
+            ("cost", "Estimate the cost in a cloud, and what would lower it"),
             ("export", "Write topics, users, ACLs, quotas and schemas as YAML"),
             ("diff", "Compare the cluster with such files"),
             ("apply", "Change the cluster to match such files"),

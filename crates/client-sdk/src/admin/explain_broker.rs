@@ -1,6 +1,7 @@
 //! Asks the brokers what they remember and hold, using Ottla's own API ExplainBroker (key 1016). Kafka's brokers do not have it.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -122,6 +123,8 @@ pub struct TopicWriter {
     pub first_timestamp_ms: i64,
     /// Milliseconds since 1970, by the broker's clock.
     pub last_timestamp_ms: i64,
+    /// Whether the topic is relayed, and the client keeps as many requests in flight as an idempotent producer may.
+    pub is_limited_by_requests_in_flight: bool,
 }
 
 /// How full something is that a broker's clients share, and may be refused.
@@ -207,6 +210,17 @@ pub fn explain_history(
     })
 }
 
+/// What each broker has counted for `ottla cost`, with its id.
+///
+/// # Errors
+/// As for [`Admin::list_budgets`].
+pub fn explain_usage(admin: &Admin) -> BoxFuture<'_, Result<Report<(i32, ExplainBrokerResponse)>, Error>> {
+    Box::pin(async move {
+        let request = ExplainBrokerRequest { include_usage: true, ..Default::default() };
+        admin.report(&request, |broker, said| std::iter::once((broker, said))).await
+    })
+}
+
 /// What one broker reports for a health check.
 #[derive(Debug, Default)]
 pub struct BrokerHealth {
@@ -289,6 +303,19 @@ pub async fn explain_copies(admin: &Admin) -> Result<(Vec<ClosedTopic>, Vec<Prob
     Ok((topics.collect(), response.copy_problems.iter().map(Problem::from).collect()))
 }
 
+/// Brokers report a limited producer in a separate entry. That is kept only if the producer has no other.
+fn merge_limited(writers: &mut Vec<TopicWriter>) {
+    let limited: Vec<_> = writers.extract_if(.., |it| it.is_limited_by_requests_in_flight).collect();
+    let name = |it: &TopicWriter| [&it.topic, &it.client_id, &it.user, &it.host].map(String::clone);
+    let mut unmatched: BTreeMap<_, _> = limited.into_iter().map(|it| (name(&it), Some(it))).collect();
+    for writer in writers.iter_mut() {
+        if let Some(separate) = unmatched.get_mut(&name(writer)) {
+            (writer.is_limited_by_requests_in_flight, *separate) = (true, None);
+        }
+    }
+    writers.extend(unmatched.into_values().flatten());
+}
+
 impl Admin {
     /// The errors that the brokers have lately answered, the most recent first. Those of other users need Describe on the cluster.
     ///
@@ -338,9 +365,11 @@ impl Admin {
                 transactional_id: not_empty(&said.transactional_id),
                 first_timestamp_ms: said.first_timestamp_ms,
                 last_timestamp_ms: said.last_timestamp_ms,
+                is_limited_by_requests_in_flight: said.waits_for_relay,
             })
         };
         let mut report = self.report(&request, entries).await?;
+        merge_limited(&mut report.entries);
         report.entries.sort_by_key(|writer| Reverse(writer.last_timestamp_ms));
         Ok(report)
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::find::run;
 
 /// The whole response, with its head.
-fn request(broker: &Broker, line: &str, cookie: &str, body: &str) -> String {
+pub(super) fn request(broker: &Broker, line: &str, cookie: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", broker.http_port())).expect("a connection");
     stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let head =

@@ -45,6 +45,7 @@ impl Evidence {
         findings.extend(self.slow_broker());
         findings.extend(self.broken_link());
         findings.extend(saturation::finding(&self.name, &self.disks));
+        findings.extend(super::pipelines::finding(&self.name, self.writers.as_deref().unwrap_or_default()));
         findings.extend(self.size_limit.as_ref().and_then(|limit| limit.finding(&self.name)));
         findings.sort_by_key(|finding| finding.is_hint);
         findings

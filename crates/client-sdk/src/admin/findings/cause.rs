@@ -113,6 +113,8 @@ pub enum Cause {
     ClientErrors,
     /// A producer cannot write because its transactional id has expired.
     TransactionalIdExpired,
+    /// Producers of a relayed topic are limited by their five requests in flight.
+    InFlightLimit,
 }
 
 impl Cause {
@@ -162,6 +164,7 @@ impl Cause {
             Cause::SlowBroker => "slow-broker",
             Cause::BrokenLink => "broken-link",
             Cause::DiskSaturated => "disk-saturated",
+            Cause::InFlightLimit => "in-flight-limit",
             Cause::SegmentTooLarge => "segment-too-large",
             Cause::SimilarTopic => "similar-topic",
             Cause::NobodyWrites => "nobody-writes",
