@@ -45,6 +45,7 @@ const SEGMENT_BYTES: &str = "segment.bytes";
 /// Kafka before 4.0 allows less.
 const SEGMENT_BYTES_MIN: i64 = 1 << 20;
 const LOCAL_RETENTION: &str = "local.retention.";
+const RELAY: &str = "ottla.relay.enable";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
 /// The default of the local retention.
 const LIKE_RETENTION: i64 = -2;
@@ -335,6 +336,8 @@ impl<'a> Plan<'a> {
                 "nothing to do: `ottla topic move` sets its own throttles",
             );
         }
+        // Off is the default, and Kafka does not know the key.
+        self.settings.retain(|key, it| key != RELAY || it.value.trim().eq_ignore_ascii_case("true"));
         if !self.topic.is_tiered() {
             self.take(is_about_tiering);
         }
@@ -383,11 +386,11 @@ impl<'a> Plan<'a> {
     }
 
     /// The keys that are set on the target, but no longer on the source. Keys that the source lacks are the choice of whoever has created
-    /// the topic on the target, and so are the number of replicas in sync and tiering.
+    /// the topic on the target, and so are the number of replicas in sync, tiering and the relay.
     fn outdated(&self, present: &Settings) -> Vec<String> {
         let is_outdated = |(key, has): &(&String, &Setting)| {
             let is_unset = self.topic.settings.get(*key).is_some_and(|source| !source.is_own);
-            let is_targets = *key == MIN_INSYNC || is_about_tiering(key);
+            let is_targets = *key == MIN_INSYNC || *key == RELAY || is_about_tiering(key);
             has.is_own && is_unset && !self.settings.contains_key(*key) && !is_targets
         };
         present.iter().filter(is_outdated).map(|(key, _)| key.clone()).collect()
@@ -469,6 +472,15 @@ impl<'a> Plan<'a> {
                         "set up tiered storage on the target first, or make sure that the disks can also hold the data in remote storage",
                     ));
                     break;
+                }
+                // The copy is the same without it, so a standby does not list it among its problems.
+                if key == RELAY {
+                    notes.push(Note::new(
+                        format!("topic {}", self.topic.name),
+                        format!("{RELAY} is not copied, so the target sends records directly between zones: {why}"),
+                        "nothing to do, unless you want the relay there: it requires Ottla with broker.rack and a bucket",
+                    ));
+                    continue;
                 }
                 let note = Note::new(
                     format!("topic {}", self.topic.name),
@@ -620,6 +632,27 @@ mod tests {
             |keys: &str| keys.contains("segment") || keys.contains(TIERING) && !keys.contains("local");
         let all = "remote.storage.enable local.retention.ms remote.copy.lag.ms";
         assert_eq!(refusing(needs_local).await, (all.to_owned(), 1));
+    }
+
+    #[tokio::test]
+    async fn the_relay_is_copied_where_it_is_possible_and_that_of_the_target_stays() {
+        check("ottla.relay.enable=true", "ottla.relay.enable:false", "ottla.relay.enable=true", &[]);
+        check("ottla.relay.enable:false", "ottla.relay.enable=true", "", &[]);
+        check("ottla.relay.enable=false", "", "", &[]);
+        let topic = topic("ottla.relay.enable=true segment.ms=7");
+        let plan = Plan::new(&topic, 3);
+        let validate =
+            async |settings: &[(String, String)]| match settings.iter().any(|(key, _)| key == RELAY) {
+                true => Err(sdk::Error::Topic {
+                    topic: "t".to_owned(),
+                    code: ErrorCode::InvalidConfig,
+                    message: None,
+                }),
+                false => Ok(()),
+            };
+        let (accepted, notes) = plan.accepted(plan.pairs(|_, _| true), validate).await.unwrap();
+        assert_eq!(accepted, plan.pairs(|key, _| key != RELAY));
+        assert!(matches!(&notes[..], [note] if note.rejected_setting.is_none()), "{notes:?}");
     }
 
     #[test]
