@@ -243,6 +243,19 @@ tests:
           - exp_labels: {severity: warning, instance: b2}
             exp_annotations: {summary: "partitions for which b2 has found missing or damaged files in the bucket: 2"}
 
+  - name: the relay is bypassed, briefly and for long
+    interval: 1m
+    input_series:
+      - {series: 'ottla_relay_fault_seconds{instance="b1"}', values: "0+60x30"}
+      - {series: 'ottla_relay_fault_seconds{instance="b2"}', values: "0+60x10 0x20"}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: OttlaRelayBypassed}
+      - eval_time: 18m
+        alertname: OttlaRelayBypassed
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b1}
+            exp_annotations: {summary: "b1 sends the records of relayed topics directly between zones"}
+
   - name: a bucket fails, once and for long, and transactions hold uploads back, briefly and for long
     interval: 1m
     input_series:
