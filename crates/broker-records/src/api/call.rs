@@ -196,7 +196,11 @@ impl Call {
 
     /// Counts the request as finished, with its duration.
     pub fn finish(&self) {
-        self.state.metrics.api(self.key.code()).observe(self.received.elapsed());
+        let (metrics, took) = (&self.state.metrics, self.received.elapsed());
+        metrics.api(self.key.code()).observe(took);
+        if self.key == ApiKey::Produce && self.state.partitions.topics.has_relayed() {
+            metrics.zones.pipelines.note_answer(self.connection.id(), self.received, took);
+        }
         if let Some(meter) = &self.meter {
             self.state.tallies().throttled(self.connection.id(), meter.take_muted());
         }

@@ -442,6 +442,7 @@ fn start_maintenance(state: &Arc<State>, stop: &CancellationToken) -> Vec<JoinHa
         every(OBSERVATION_SWEEP_PERIOD, &state.observations, stop, Observations::sweep),
         every(OBSERVATION_SWEEP_PERIOD, &state.errors, stop, Errors::sweep),
         every(OBSERVATION_SWEEP_PERIOD, &state.writers, stop, Writers::sweep),
+        every(OBSERVATION_SWEEP_PERIOD, &state.metrics, stop, |metrics| metrics.zones.sweep()),
         tokio::spawn(state.partitions.history.clone().run(stop.clone())),
         every(AUDIT_PERIOD, &state.authorization.audit, stop, Audit::end_period),
     ]);
