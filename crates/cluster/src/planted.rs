@@ -113,8 +113,6 @@ pub enum Bug {
     ReferencesOutliveLeadership,
     /// A leader sends references to relayed batches without the direct batches between them.
     ReferencesSkipBatches,
-    /// A leader takes a batch that was sent again for the one in its log, and sends references to it with the present leader epoch.
-    DuplicateReferenced,
     /// An entry sends its unanswered batches again when its link to the leader breaks.
     ForwardedBatchSentAgain,
 }

@@ -63,7 +63,6 @@ impl Inner {
         };
         if relay.epoch != epoch && (route.is_some() || relay.route.is_some()) {
             relay.changed_ms = now_ms;
-            relay.batches.forget_followers();
         }
         (relay.route, relay.epoch) = (route, epoch);
     }

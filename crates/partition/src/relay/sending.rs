@@ -8,7 +8,7 @@ use ottla_cluster::planted::{Bug, planted};
 use ottla_cluster::replica::{FollowerFetch, Replica};
 use ottla_cluster::zones::RelayRoute;
 use ottla_protocol::generated::fetch::RelayedBatch;
-use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_protocol::records::BatchHeader;
 
 use super::gatherer::OBJECT_BYTES;
@@ -57,15 +57,11 @@ pub(crate) enum Delivery {
 pub(super) struct RelayedBatches {
     /// With their headers as stored, by ascending offset.
     batches: VecDeque<(BatchHeader, Location)>,
-    /// The end of the references that each follower has got in this leader epoch.
-    referenced: BTreeMap<BrokerId, Offset>,
+    /// The end of the references that each follower has got, and in which leader epoch. In another one, that offset may be inside a batch.
+    referenced: BTreeMap<BrokerId, (LeaderEpoch, Offset)>,
 }
 
 impl RelayedBatches {
-    pub(super) fn forget_followers(&mut self) {
-        self.referenced.clear();
-    }
-
     /// Forgets the committed batches, and those of an earlier leadership, since the log may have been truncated in between.
     fn prune(&mut self, replica: &Replica) {
         let is_obsolete = |(header, _): &mut (BatchHeader, Location)| {
@@ -76,9 +72,16 @@ impl RelayedBatches {
         while self.batches.pop_front_if(is_obsolete).is_some() {}
     }
 
-    fn next_for(&mut self, fetch: &FollowerFetch, end: Offset) -> Delivery {
+    fn next_for(&mut self, fetch: &FollowerFetch, high_watermark: Offset, end: Offset) -> Delivery {
+        // A follower that catches up gets no limit, since compaction may have removed all batches before that.
+        if fetch.offset < high_watermark {
+            return Delivery::Direct(end);
+        }
         // A follower that requests the same batches again has lost their object.
-        if let Some(referenced) = self.referenced.get(&fetch.id).filter(|it| fetch.offset < **it) {
+        if let Some((epoch, referenced)) = self.referenced.get(&fetch.id)
+            && *epoch == fetch.leader_epoch
+            && fetch.offset < *referenced
+        {
             return Delivery::Direct(end.min(*referenced));
         }
         let first = self.batches.partition_point(|(header, _)| header.base_offset < fetch.offset);
@@ -106,7 +109,7 @@ impl RelayedBatches {
         if references.is_empty() {
             return Delivery::Direct(end);
         }
-        self.referenced.insert(fetch.id, next);
+        self.referenced.insert(fetch.id, (fetch.leader_epoch, next));
         Delivery::References(references, bytes)
     }
 }
@@ -127,8 +130,7 @@ impl Inner {
         appended: &Appended,
         transport: Transport<'_>,
     ) {
-        let is_new = appended.duplicate_of.is_none() || planted(Bug::DuplicateReferenced);
-        let Some(relay) = self.relay.as_mut().filter(|_| is_new) else { return };
+        let Some(relay) = self.relay.as_mut().filter(|_| appended.duplicate_of.is_none()) else { return };
         let location = match transport {
             Transport::Direct => None,
             Transport::Uploaded(location) => Some(location),
@@ -148,11 +150,59 @@ impl Inner {
     pub(crate) fn delivery_to(&mut self, fetch: &FollowerFetch, end: Offset) -> Delivery {
         let Some(relay) = &mut self.relay else { return Delivery::Direct(end) };
         relay.batches.prune(&self.core.replica);
-        relay.batches.next_for(fetch, end)
+        relay.batches.next_for(fetch, self.core.replica.high_watermark(), end)
     }
 
     /// Whether the topic is relayed, and this replica is in sync.
     pub(crate) fn is_relayed(&self) -> bool {
         self.relay.as_ref().is_some_and(|relay| relay.route.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::ids::Uuid;
+
+    use super::*;
+
+    const FOLLOWER: BrokerId = BrokerId(2);
+
+    /// One batch with the offsets from 10 to 12, which the follower has loaded.
+    fn one_batch() -> RelayedBatches {
+        let header = BatchHeader { base_offset: Offset(10), last_offset_delta: 2, ..BatchHeader::default() };
+        let location = Location { object: RelayObject::settled(Uuid([1; 16]), [FOLLOWER]), position: 0 };
+        RelayedBatches { batches: [(header, location)].into(), ..RelayedBatches::default() }
+    }
+
+    /// What the follower gets of a log that is committed up to 10, and ends at 20.
+    fn fetch(batches: &mut RelayedBatches, epoch: i32, offset: i64) -> String {
+        let fetch = FollowerFetch {
+            id: FOLLOWER,
+            broker_epoch: 1,
+            leader_epoch: LeaderEpoch(epoch),
+            offset: Offset(offset),
+            last_epoch: LeaderEpoch(0),
+            log_start: Offset(0),
+            objection: None,
+        };
+        match batches.next_for(&fetch, Offset(10), Offset(20)) {
+            Delivery::Direct(end) => format!("bytes up to {end}"),
+            Delivery::References(references, _) => format!("references: {}", references.len()),
+            Delivery::After(_) => "nothing yet".to_owned(),
+        }
+    }
+
+    #[test]
+    fn references_limit_a_repeated_fetch_only_in_their_leader_epoch() {
+        let mut batches = one_batch();
+        assert_eq!(fetch(&mut batches, 1, 10), "references: 1");
+        assert_eq!(fetch(&mut batches, 1, 10), "bytes up to 13");
+        batches.batches.clear();
+        assert_eq!(fetch(&mut batches, 3, 10), "bytes up to 20");
+    }
+
+    #[test]
+    fn a_follower_below_the_high_watermark_can_read_beyond_a_gap_of_compaction() {
+        assert_eq!(fetch(&mut one_batch(), 1, 7), "bytes up to 20");
     }
 }
