@@ -1,5 +1,5 @@
-//! The bucket of tiered topics. Its requests take time, fail before or after they take effect, hang, and land long after their sender
-//! has given up or died.
+//! The buckets of tiered topics and of the relay. Their requests take time, fail before or after they take effect, hang, and land long
+//! after their sender has given up or died. That of the relay also loses objects.
 
 use std::ops::Range;
 
@@ -9,6 +9,7 @@ use ottla_tier::{MemoryStore, Store, StoreError, at_once};
 use crate::env::Env;
 use crate::history::History;
 use crate::message::{Address, Correlation, Timer};
+use crate::relay::RELAY_FOLDER;
 
 pub(crate) const BUCKET: Address = 201;
 /// Time after which a broker gives a request up.
@@ -17,6 +18,8 @@ const DEADLINE_US: u64 = 1_200_000;
 const LATE_US: u64 = 6_000_000;
 /// Until all is healed, one in this many requests fails even without an outage.
 const FAILURE_ODDS: u64 = 60;
+/// Until all is healed, an object of the relay is lost before one in this many downloads.
+const LOSS_ODDS: u64 = 100;
 
 #[derive(Clone, Debug)]
 pub(crate) enum BucketRequest {
@@ -57,6 +60,9 @@ pub(crate) struct Bucket {
     pub outage: Option<Outage>,
     /// Whether another copy of the cluster owns it, so that this one must change nothing.
     pub is_foreign: bool,
+    pub relay: MemoryStore,
+    /// The objects of the relay at the time when the faults ended.
+    pub old_objects: Vec<String>,
 }
 
 impl Bucket {
@@ -107,13 +113,26 @@ pub(crate) fn land(
     Landing { from, is_unshared, request, awaited }: Landing,
 ) {
     env.trace.tell(|| format!("the bucket serves broker {from}: {}", request.describe()));
-    if env.bucket.is_foreign && matches!(request, BucketRequest::Write(..) | BucketRequest::Delete(_)) {
+    let is_relayed = matches!(&request, BucketRequest::Read(name, _) | BucketRequest::Write(name, _) if name.starts_with(RELAY_FOLDER));
+    if is_relayed
+        && let BucketRequest::Read(name, _) = &request
+        && !env.is_healed
+        && env.random.one_in(LOSS_ODDS)
+    {
+        env.trace.count("relayed objects lost");
+        env.bucket.relay.remove(name);
+    }
+    if env.bucket.is_foreign
+        && !is_relayed
+        && matches!(request, BucketRequest::Write(..) | BucketRequest::Delete(_))
+    {
         history.violate(
             env,
             format!("accident: broker {from} changes the bucket of another cluster: {}", request.describe()),
         );
     }
-    let store = if is_unshared { env.bucket.seen_by(from) } else { &env.bucket.shared }.clone();
+    let tiered = if is_unshared { env.bucket.seen_by(from) } else { &env.bucket.shared };
+    let store = if is_relayed { &env.bucket.relay } else { tiered }.clone();
     let (contents, names) = (|contents| (contents, Vec::new()), |names| (Bytes::new(), names));
     let answer = match &request {
         BucketRequest::Read(name, bytes_max) => at_once(store.read(name, *bytes_max)).map(contents),

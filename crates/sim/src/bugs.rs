@@ -44,7 +44,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Storage(storage::Bug::StaleFrameReplayed), 0),
             (Storage(storage::Bug::AckBeforeJournalSync), 0),
             (Storage(storage::Bug::AckBeforeEarlierFrames), 781),
-            (Cluster(cluster::Bug::TruncateToHighWatermark), 6),
+            (Cluster(cluster::Bug::TruncateToHighWatermark), 10),
             (Cluster(cluster::Bug::WakeUpLost), 0),
             (Cluster(cluster::Bug::WatermarkOnLeaderChange), 0),
             (Cluster(cluster::Bug::JoinsBehind), 7),
@@ -54,7 +54,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::WipedReplicaElected), 11),
             (Cluster(cluster::Bug::ForgetfulReplicaEligible), 23),
             (Cluster(cluster::Bug::StaleDirectoryTrusted), 1),
-            (Cluster(cluster::Bug::ShortLeaderKept), 6),
+            (Cluster(cluster::Bug::ShortLeaderKept), 72),
             (Cluster(cluster::Bug::UncleanElection), 4),
             (Cluster(cluster::Bug::AcknowledgedEarly), 0),
             (Cluster(cluster::Bug::AnsweredUncommitted), 0),
@@ -67,7 +67,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
     ),
     (
         |it| it.deletion,
-        &[(Storage(storage::Bug::DeletedProducersUnknown), 7), (Cluster(cluster::Bug::DeletedHereOnly), 174)],
+        &[(Storage(storage::Bug::DeletedProducersUnknown), 7), (Cluster(cluster::Bug::DeletedHereOnly), 262)],
     ),
     (|it| it.classic_group, &[(Storage(storage::Bug::CleanerForgets), 0)]),
     (
@@ -109,10 +109,19 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
         &[
             (Cluster(cluster::Bug::BrokenLinksIgnored), 0),
             (Cluster(cluster::Bug::ReplacedLeaderServes), 3),
-            (Cluster(cluster::Bug::HandoverIgnoresLogs), 6),
+            (Cluster(cluster::Bug::HandoverIgnoresLogs), 0),
         ],
     ),
     (|it| it.many_producers, &[(Cluster(cluster::Bug::StalledLeaderAcknowledges), 239)]),
+    (
+        |it| it.relay,
+        &[
+            (Cluster(cluster::Bug::ForwardedBatchOvertaken), 40),
+            (Cluster(cluster::Bug::ReferencesOutliveLeadership), 109),
+            (Cluster(cluster::Bug::ReferencesSkipBatches), 6),
+        ],
+    ),
+    (|it| it.relay && it.many_producers, &[(Cluster(cluster::Bug::ForwardedBatchSentAgain), 6)]),
     (|it| it.moves, &[(Storage(storage::Bug::MovedUnsynced), 9)]),
     (
         |it| it.slow_nodes,
@@ -131,7 +140,7 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::SweepTakesPending), 0),
         ],
     ),
-    (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 67)]),
+    (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 75)]),
     (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 98)]),
     (|it| it.tiering && it.transactions, &[(Cluster(cluster::Bug::CrossingAbortsForgotten), 0)]),
     (

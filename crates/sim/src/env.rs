@@ -194,6 +194,17 @@ impl Env {
         *self.net.stream(client) += 1;
     }
 
+    /// The number of a client's present connections.
+    pub(crate) fn connection_of(&mut self, client: Address) -> u64 {
+        *self.net.stream(client)
+    }
+
+    /// Holds up the next messages on an ordered connection: sender, receiver, and the connection between brokers (or 0).
+    pub(crate) fn stall(&mut self, connection: (Address, Address, u64), duration_us: u64) {
+        let last_us = self.net.last_us.entry(connection).or_insert(0);
+        *last_us = (self.now_us + duration_us).max(*last_us);
+    }
+
     /// Sends a message, which may be delayed, duplicated or lost. Connections of clients and followers keep their
     /// order.
     pub(crate) fn send(&mut self, from: Address, to: Address, message: Message) {

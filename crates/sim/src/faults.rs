@@ -5,10 +5,11 @@ use std::path::Path;
 
 use ottla_cluster::image::{MetadataImage, PartitionImage};
 use ottla_cluster::replica::Durability;
+use ottla_controller::NEXT_IN_SYNC;
 use ottla_protocol::generated::alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
-use ottla_protocol::generated::elect_leaders::ElectLeadersRequest;
+use ottla_protocol::generated::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::files::Files;
 use ottla_storage::files::faulty::{DeviceFault, FaultyFiles, Survival};
@@ -44,6 +45,8 @@ pub(crate) enum TemporaryFault {
     /// A broker runs until its disk is replaced by these files.
     LiveSnapshot(Address, Box<FaultyFiles>),
     Bucket,
+    /// The leaders are replaced, until the preferred ones are elected.
+    OtherLeaders,
     Unshared,
     /// A broker does not compact its logs, as if it lacked the space for that.
     StalledCleaner(Address),
@@ -104,8 +107,11 @@ const MOVE_ODDS: u64 = 3;
 /// One in this many moves between log directories loses power in its last step.
 const MOVE_CRASH_ODDS: u64 = 8;
 
-/// With a tiered topic, the bucket fails besides one in this many faults.
+/// With a tiered or relayed topic, the bucket fails besides one in this many faults.
 const BUCKET_ODDS: u64 = 4;
+
+/// With a relayed topic, its leaders are replaced for a moment besides one in this many faults.
+const OTHER_LEADERS_ODDS: u64 = 4;
 
 /// With compacted topics, a broker stops compacting besides one in this many faults.
 const STALL_ODDS: u64 = 8;
@@ -199,9 +205,27 @@ impl World {
             self.env.stalled_cleaners.insert(victim);
             self.faults.add(&mut self.env, 30_000_000, TemporaryFault::StalledCleaner(victim));
         }
-        if self.config.tier.is_some() && self.env.random.one_in(BUCKET_ODDS) {
+        if (self.config.tier.is_some() || self.config.relay.is_some()) && self.env.random.one_in(BUCKET_ODDS)
+        {
             self.fail_bucket();
         }
+        if self.config.relay.is_some() && self.env.random.one_in(OTHER_LEADERS_ODDS) {
+            self.replace_leaders_briefly();
+        }
+    }
+
+    /// The leaders may return while the objects with their uncommitted batches are still on their way. By chance, that is too rare.
+    fn replace_leaders_briefly(&mut self) {
+        self.env.trace.tell(|| "fault: other leaders for a moment".to_owned());
+        let partitions = (0..crate::PARTITIONS).collect();
+        let named = TopicPartitions { topic: crate::TOPIC.into(), partitions, ..Default::default() };
+        self.history.note_forced_election(&self.env);
+        self.control(ControlRequest::Elect(ElectLeadersRequest {
+            election_type: NEXT_IN_SYNC,
+            topic_partitions: Some(vec![named]),
+            ..ElectLeadersRequest::default()
+        }));
+        self.faults.add(&mut self.env, 100_000, TemporaryFault::OtherLeaders);
     }
 
     /// Begins an outage of the bucket, or starts a broker with another bucket.
@@ -674,6 +698,7 @@ impl World {
             TemporaryFault::OldCopy(broker) => self.restore_old_copy(broker),
             TemporaryFault::LiveSnapshot(broker, files) => self.restore_live_snapshot(broker, *files),
             TemporaryFault::StalledCleaner(broker) => _ = self.env.stalled_cleaners.remove(&broker),
+            TemporaryFault::OtherLeaders => self.elect(),
             TemporaryFault::Bucket => self.env.bucket.outage = None,
             TemporaryFault::Unshared => bucket::share_again(&mut self.env, &mut self.history),
             TemporaryFault::Move(number, leader) => {
@@ -694,6 +719,7 @@ impl World {
         }
         self.env.trace.tell(|| "healed".to_owned());
         self.env.is_healed = true;
+        self.env.bucket.old_objects = self.env.bucket.relay.names();
         for (_, fault) in std::mem::take(&mut self.faults.active) {
             self.end(fault);
         }

@@ -10,9 +10,9 @@
 //! traces.
 //!
 //! The clusters have groups, transactions, copies with promotions and failbacks, moves, throttles, changed
-//! settings, recreated topics and a failing bucket. Power fails; disks fill up, hang, break and corrupt data;
-//! clocks jump; networks lose, duplicate and cut messages; controllers do not know that they are deposed; a
-//! copy of all disks starts on the same bucket; nodes are slow, and flap.
+//! settings, recreated topics, relayed topics with entries, and a failing bucket. Power fails; disks fill up,
+//! hang, break and corrupt data; clocks jump; networks lose, duplicate and cut messages; controllers do not know
+//! that they are deposed; a copy of all disks starts on the same bucket; nodes are slow, and flap.
 //!
 //! The simulation is built with overflow checks and assertions. A check that a fault excuses is lifted only
 //! for what the fault has hit, and only until its effect ends. Each planted bug has a seed that fails with it
@@ -39,6 +39,7 @@ mod parallel;
 mod queue;
 mod quorum;
 mod random;
+mod relay;
 mod slow_nodes;
 mod small_map;
 mod trace;
@@ -50,6 +51,7 @@ mod wrong_clock;
 pub use bugs::{catch_all, plant};
 pub use coverage::missing_events;
 pub use parallel::for_each_seed;
+pub use workloads::is_relayed;
 pub use world::{Report, run};
 
 /// The topic that clients write and read.

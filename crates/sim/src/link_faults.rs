@@ -78,5 +78,8 @@ fn is_large(message: &Message) -> bool {
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         return partitions.any(|it| matches!(&it.records, Records::Bytes(bytes) if !bytes.is_empty()));
     }
+    if let Message::Forward(_, _, forwarded) = message {
+        return forwarded.reference.is_none();
+    }
     matches!(message, Message::Probe { is_large: true, .. } | Message::RepairResponse(_, _, Some(_)))
 }

@@ -34,6 +34,9 @@ struct Arguments {
     #[cfg(feature = "planted-bugs")]
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
+    /// Only those of the seeds that use the relay.
+    #[arg(long)]
+    relayed: bool,
     /// Print how often each kind of event occurred.
     #[arg(long)]
     counts: bool,
@@ -63,9 +66,10 @@ fn main() -> ExitCode {
         Some(seed) => seed..seed + 1,
         None => arguments.from..arguments.from + arguments.seeds,
     };
-    let (seed_count, total) = (seeds.end - seeds.start, Mutex::new(Total::default()));
+    let seeds: Vec<u64> = seeds.filter(|seed| !arguments.relayed || ottla_sim::is_relayed(*seed)).collect();
+    let (seed_count, total) = (seeds.len() as u64, Mutex::new(Total::default()));
     let begun = Instant::now();
-    ottla_sim::for_each_seed(seeds, arguments.jobs, |seed| {
+    ottla_sim::for_each_seed(seeds.into_iter(), arguments.jobs, |seed| {
         run(seed, is_verbose, &total);
         ControlFlow::Continue(())
     });

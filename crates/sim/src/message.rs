@@ -1,5 +1,6 @@
 //! Messages between nodes, and timers of nodes.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -74,6 +75,17 @@ pub(crate) enum Message {
     Ask(Correlation, ClientRequest),
     /// The answer to a client.
     Answer(Correlation, ClientAnswer),
+    /// An entry passes a client's batch on to the leader, which answers as to a client.
+    Forward(MessageSequence, Correlation, Box<Forwarded>),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Forwarded {
+    /// With a reference, its batch has only the header.
+    pub request: ClientRequest,
+    pub follows_unconfirmed: bool,
+    /// The object with the batch, the position there, and the brokers that have loaded it.
+    pub reference: Option<(Uuid, i32, BTreeSet<BrokerId>)>,
 }
 
 /// A request to the controller.
@@ -131,6 +143,7 @@ impl Message {
             | Self::Durable(..)
             | Self::RepairRequest(..)
             | Self::Probe { .. }
+            | Self::Forward(..)
             | Self::Ask(..) => false,
         }
     }
@@ -140,6 +153,7 @@ impl Message {
         match self {
             Self::ReplicaFetch(sequence, _)
             | Self::ReplicaFetched(sequence, _)
+            | Self::Forward(sequence, ..)
             | Self::Durable(sequence, _) => Some(sequence.connection),
             _ => None,
         }
@@ -166,6 +180,10 @@ impl Message {
 pub(crate) enum ClientRequest {
     /// Requests the current leaders.
     Metadata,
+    /// The same, with the client's entries for relayed partitions.
+    Entries,
+    /// Has a broker download an object of the sender.
+    LoadObject(Uuid),
     /// Appends a batch.
     Produce { tp: Tp, acks_all: bool, batch: Bytes },
     /// Deletes the oldest records.
@@ -192,6 +210,21 @@ pub(crate) enum ClientRequest {
     AlterCopies(Box<AlterCopiesRequest>),
     /// Appends all batches that another log has from an offset on.
     Copy { tp: Tp, copy_epoch: i32, from: Offset, batches: Bytes },
+}
+
+impl ClientRequest {
+    /// The batch of a producer, and its partition.
+    pub(crate) fn batch(&mut self) -> Option<(Tp, &mut Bytes)> {
+        if let Self::Produce { tp, batch, .. } = self {
+            Some((*tp, batch))
+        } else if let Self::Write(write) = self
+            && let TransactionalWrite { tp, content: Content::Batch(batch), .. } = &mut **write
+        {
+            Some((*tp, batch))
+        } else {
+            None
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -246,6 +279,8 @@ pub(crate) enum ClientAnswer {
     Copies(Box<AlterCopiesResponse>),
     /// What is committed of a copy.
     Copied(Result<CopiedBounds, Failure>),
+    /// Whether the broker has an object of the relay in its cache.
+    Loaded(bool),
     /// The broker does not have the shard, or has not loaded it.
     NotCoordinator,
 }
@@ -306,6 +341,12 @@ pub(crate) enum Timer {
     Resume(Correlation),
     /// The answer to this change of a tier is late.
     AlterLate(Correlation),
+    /// The open object of the relay is due.
+    Linger,
+    /// The deadline of the object with this call to the bucket.
+    UploadLate(Correlation),
+    /// An entry's link to a leader breaks, or times out.
+    BreakLink(u64),
     /// The controller's next tick.
     Tick(u64),
     /// The proposal of this term is committed.

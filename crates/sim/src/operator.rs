@@ -1,5 +1,5 @@
-//! An operator who changes settings and replication throttles, cordons brokers, and deletes a topic and creates it again, while faults occur.
-//! The operator also requests an unclean election where the manual says that one is needed.
+//! An operator who changes settings and replication throttles, cordons brokers, switches the relay, and deletes a topic and creates it
+//! again, while faults occur. The operator also requests an unclean election where the manual says that one is needed.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,7 @@ use ottla_protocol::generated::incremental_alter_configs::{
 };
 
 use crate::message::ControlRequest;
+use crate::relay::RELAY_SETTING;
 use crate::world::World;
 
 /// One in this many faults comes with a change of settings, and one in as many with the deletion of a topic.
@@ -44,6 +45,13 @@ impl World {
             // It is created again as soon as it is gone.
             let topic_names = vec![crate::RECREATED.into()];
             self.control(ControlRequest::Delete(DeleteTopicsRequest { topic_names, ..Default::default() }));
+        }
+        if self.config.relay.is_some_and(|relay| relay.is_switched) && self.env.random.one_in(ODDS) {
+            let topic = Resource::Topic(crate::TOPIC.to_owned());
+            let is_off =
+                self.quorum.image().config(&topic).get(RELAY_SETTING).is_some_and(|it| it == "false");
+            self.env.trace.count("switches of the relay");
+            self.configure(&topic, RELAY_SETTING, Some(is_off.to_string()));
         }
     }
 

@@ -248,6 +248,7 @@ impl Quorum {
             | Message::Probe { .. }
             | Message::Probed { .. }
             | Message::Reset(_)
+            | Message::Forward(..)
             | Message::Ask(..)
             | Message::Answer(..) => unreachable!("not for coordinators: {message:?}"),
         }

@@ -33,6 +33,8 @@ pub(crate) struct Workloads {
     pub slow_nodes: bool,
     /// The run ends with a network fault that is never repaired.
     pub lasting_fault: bool,
+    /// Brokers have zones, and the topic under test and the recreated one are relayed.
+    pub relay: bool,
 }
 
 impl Workloads {
@@ -55,6 +57,7 @@ impl Workloads {
             recreation: random.one_in(5),
             slow_nodes: seed % 13 == 10,
             lasting_fault: seed.is_multiple_of(3),
+            relay: random.below(5) == 3,
         }
     }
 
@@ -69,4 +72,10 @@ impl Workloads {
         ];
         needed.into_iter().filter_map(|(name, is_needed)| is_needed.then_some(name))
     }
+}
+
+/// Whether the run of this seed uses the relay.
+#[must_use]
+pub fn is_relayed(seed: u64) -> bool {
+    Workloads::of(seed).relay
 }

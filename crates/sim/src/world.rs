@@ -21,6 +21,7 @@ use crate::history::History;
 use crate::message::{Address, ControlRequest, Message, Timer, Tp};
 use crate::operator::ChangedSettings;
 use crate::quorum::{COORDINATORS, Quorum};
+use crate::relay::{RELAY_SETTING, RelayConfig};
 use crate::slow_nodes::SlowNodes;
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
@@ -119,6 +120,7 @@ impl World {
             allows_unclean: false,
             journal: JournalConfig::draw(&mut env, seed),
             tier: workloads.tiering.then(|| TierConfig::draw(&mut env)),
+            relay: workloads.relay.then(|| RelayConfig::draw(&mut env.random)),
             wrong_clock: None,
         };
         // Only a log start that the controller keeps survives an unclean election.
@@ -175,6 +177,7 @@ impl World {
         if self.history.violations.is_empty() {
             self.check_served();
             self.check_replicas();
+            self.history.check_swept(&self.env);
         }
     }
 
@@ -277,6 +280,9 @@ impl World {
             configs.push(set("ottla.durability", durability.to_owned()));
             configs.extend(tier.map(|_| set("remote.storage.enable", "true".to_owned())));
         }
+        if self.config.relay.is_some() && [crate::TOPIC, crate::RECREATED].contains(&name) {
+            configs.push(set(RELAY_SETTING, "true".to_owned()));
+        }
         CreatableTopic {
             name: name.into(),
             num_partitions: if name == crate::TOPIC { crate::PARTITIONS } else { 1 },
@@ -341,7 +347,7 @@ impl World {
             for _ in 0..count {
                 let id = ProducerId(i64::try_from(workloads.len()).unwrap_or(0));
                 let pace_us = self.env.random.between(pace_us_min, 380_000);
-                workloads.push(Box::new(Producer::new(*tp, Some(id), pace_us)));
+                workloads.push(Box::new(Producer::new(*tp, Some(id), pace_us).with_restarts(wanted.relay)));
             }
             if wanted.many_producers {
                 workloads.push(Box::new(Producer::new(*tp, None, 400_000)));

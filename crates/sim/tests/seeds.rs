@@ -18,7 +18,7 @@ fn equal_seeds_make_equal_traces() {
 
 #[test]
 fn nothing_is_lost_whatever_goes_wrong() {
-    // Together with seed 7, these seeds have every workload.
+    // Together with seed 7, these seeds have every workload. Seed 6 is relayed.
     let traces = std::collections::BTreeSet::from([0, 4, 6, 9, 18].map(|seed| passed(seed).trace));
     assert_eq!(traces.len(), 5, "other seeds make other traces");
 }

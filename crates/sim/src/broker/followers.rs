@@ -21,6 +21,8 @@ use crate::message::{Address, Message, MessageSequence, Tp};
 
 /// Maximum number of connections that are remembered per follower. Some have been given up but are not closed yet.
 const CONNECTIONS_MAX: usize = 4;
+/// So many attempts to answer one connection in one event are a busy loop.
+const ATTEMPTS_MAX: u32 = 1000;
 
 /// All followers of this broker.
 #[derive(Default)]
@@ -118,7 +120,10 @@ impl Process {
     pub(super) fn answer_followers(&mut self, env: &mut Env, history: &mut History) {
         let (me, now) = (self.address(), self.times(env));
         for connection in &mut self.followers.connections {
+            let mut attempts = 0;
             while let Some(waiting) = connection.waiting.front_mut() {
+                attempts += 1;
+                assert!(attempts < ATTEMPTS_MAX, "a fetch is woken again and again, and gets nothing");
                 let is_over = env.now_us >= waiting.until_us;
                 let is_new = std::mem::take(&mut waiting.is_new);
                 if !is_new && !waiting.parked.poll_ready(Waker::noop()) && !is_over {

@@ -201,6 +201,8 @@ impl Process {
             Some(_) => self.links.handle_success(leader, Traffic::Fetch),
             None => self.links.handle_failure(leader, Traffic::Fetch, LinkFault::Closed, now.steady_ms),
         }
+        let resolved = self.objects.resolve(env, response);
+        let response = resolved.as_ref().unwrap_or(response);
         let (id, faults) = (self.id, &mut self.faults);
         let is_served = number.is_some_and(|number| {
             let mut notice = |notice: Notice<'_>| {

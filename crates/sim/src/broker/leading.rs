@@ -11,17 +11,16 @@ use ottla_partition::read::{ReadFrom, ReadLimits};
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
-use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
+use ottla_protocol::records::BatchHeader;
 use ottla_storage::log::LogSlice;
 
+use super::forwarding::Origin;
 use super::shard::Asker;
 use super::tiering::Recipient;
 use super::{PendingControl, Process, Shards};
 use crate::env::Env;
 use crate::history::History;
-use crate::message::{
-    Address, ClientAnswer, ClientRequest, CommittedRead, ControlRequest, Correlation, Failure, Message, Tp,
-};
+use crate::message::{ClientAnswer, ClientRequest, CommittedRead, ControlRequest, Failure, Message, Tp};
 
 /// How long a produce request waits for its records to be committed.
 const PRODUCE_WAIT_US: u64 = 1_000_000;
@@ -49,23 +48,31 @@ pub(super) enum Written {
 }
 
 impl Process {
-    pub(super) fn handle_request(
+    pub(super) fn serve(
         &mut self,
         env: &mut Env,
         history: &mut History,
-        from: Address,
-        correlation: Correlation,
-        request: ClientRequest,
+        asker @ (from, correlation): Asker,
+        mut request: ClientRequest,
+        origin: Origin,
     ) {
-        let asker = (from, correlation);
+        if let Some((tp, batch)) = request.batch().filter(|_| self.config.relay.is_some())
+            && let Some(leader) =
+                self.partitions.get(&tp).and_then(|it| it.leader()).filter(|it| it.leader == self.id)
+        {
+            let header = BatchHeader::parse(batch).expect("clients send batches");
+            history.note_receiver(tp, header.producer_id, leader.epoch);
+        }
         let answer = match request {
             ClientRequest::Metadata => ClientAnswer::Metadata(self.leaders()),
+            ClientRequest::Entries => ClientAnswer::Metadata(self.entries(from)),
+            ClientRequest::LoadObject(id) => return self.load_object(env, asker, id),
             ClientRequest::Produce { tp, acks_all, batch } => {
                 let (header, acks) = (
                     BatchHeader::parse(&batch).expect("clients send batches"),
                     if acks_all { Acks::All } else { Acks::Leader },
                 );
-                let appended = self.append(env, tp, &header, &batch[HEADER_BYTES..], acks);
+                let appended = self.append(env, tp, (&header, &batch), acks, origin);
                 match appended {
                     Ok(appended) if acks_all => {
                         return self.park(env, asker, tp, appended, Written::Batch(header.crc));
@@ -102,7 +109,7 @@ impl Process {
             ClientRequest::Transaction { request, sent_us } => {
                 return self.handle_transaction_request(env, history, asker, *request, sent_us);
             }
-            ClientRequest::Write(write) => return self.handle_write(env, asker, *write),
+            ClientRequest::Write(write) => return self.handle_write(env, asker, *write, origin),
             ClientRequest::Marker { tp, marker, sent_us } => {
                 return self.handle_marker(env, history, asker, tp, marker, sent_us);
             }
@@ -134,9 +141,9 @@ impl Process {
         &mut self,
         env: &mut Env,
         tp: Tp,
-        header: &BatchHeader,
-        payload: &[u8],
+        (header, batch): (&BatchHeader, &Bytes),
         acks: Acks,
+        origin: Origin,
     ) -> Result<Appended, PartitionError> {
         let now_ms = self.wall_ms(env);
         let Some(partition) = self.partitions.get(&tp) else {
@@ -146,7 +153,7 @@ impl Process {
         for (_, early, at_ms) in self.early.extract_if(.., |(of, ..)| *of == tp) {
             partition.note_refused(&early, at_ms);
         }
-        let appended = partition.append_as_leader(header, payload, acks, now_ms);
+        let appended = self.append_from(env, origin, (partition, batch), acks, None);
         if matches!(appended, Err(PartitionError::Closed)) {
             // Real producers give such a batch up, so that the next one may take its place. The simulated one sends it again.
             partition.note_refused(header, now_ms);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_cluster::features::{Features, REMOTE_STORAGE_FEATURE};
+use ottla_cluster::features::{Features, RELAY_FEATURE, REMOTE_STORAGE_FEATURE};
 use ottla_cluster::image::{FULL_DIRECTORY, LOST_DIRECTORY, MetadataDelta, MetadataImage};
 use ottla_cluster::replica::{ProposalAnswer, ProposalError};
 use ottla_controller::DirectoryAssignment;
@@ -15,7 +15,7 @@ use ottla_protocol::generated::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::generated::broker_registration::{BrokerRegistrationRequest, Feature};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
-use super::{PendingControl, Process};
+use super::{PendingControl, Process, RunConfig};
 use crate::env::{ANSWER_TIMEOUT_US, Env};
 use crate::history::History;
 use crate::message::{
@@ -67,8 +67,10 @@ impl Process {
             max_supported_version: levels.max,
             ..Feature::default()
         });
-        let bucket = self.config.tier.map(|_| Feature {
-            name: REMOTE_STORAGE_FEATURE.into(),
+        let RunConfig { tier, relay, .. } = self.config;
+        let buckets = [tier.map(|_| REMOTE_STORAGE_FEATURE), relay.map(|_| RELAY_FEATURE)];
+        let buckets = buckets.into_iter().flatten().map(|name| Feature {
+            name: name.into(),
             min_supported_version: 1,
             max_supported_version: 1,
             ..Feature::default()
@@ -77,7 +79,8 @@ impl Process {
             broker_id: self.id.0,
             cluster_id: CLUSTER.into(),
             incarnation_id: Uuid(self.incarnation),
-            features: features.chain(bucket).collect(),
+            features: features.chain(buckets).collect(),
+            rack: relay.map(|relay| relay.rack_of(self.address()).as_str().into()),
             log_dirs: directories.iter().map(|directory| directory.meta().directory_id).collect(),
             previous_broker_epoch: self.last_epoch(),
             directory_epochs: self.directory_epochs.clone(),

@@ -6,6 +6,7 @@ mod consumers;
 mod deleting;
 mod followers;
 mod following;
+mod forwarding;
 mod groups;
 mod journaling;
 mod leading;
@@ -17,6 +18,7 @@ mod ownership;
 mod port;
 mod probing;
 mod reconciling;
+mod relaying;
 mod repairing;
 mod shard;
 mod sharing;
@@ -60,6 +62,7 @@ use crate::history::History;
 use crate::message::{Address, ClientAnswer, Correlation, Message, Timer, Tp};
 use crate::old_copies::OldCopy;
 use crate::quorum::{CLUSTER, COORDINATORS, SESSION_MS};
+use crate::relay::RelayConfig;
 use crate::small_map::SmallMap;
 use crate::workloads::Workloads;
 use crate::wrong_clock::WrongClock;
@@ -70,6 +73,7 @@ pub(crate) use deleting::DELETED_SHARE;
 use deleting::ParkedDelete;
 use followers::Followers;
 use following::Fetcher;
+use forwarding::{Forwarding, Origin};
 pub(crate) use groups::CONSUMER_SESSION_MS;
 pub(crate) use journaling::JournalConfig;
 use journaling::Syncs;
@@ -81,6 +85,7 @@ use owner::{Owner, PartitionEvent};
 use ownership::OwnerChecks;
 use port::Reply;
 use probing::PendingProbe;
+use relaying::Objects;
 use repairing::RunningRepair;
 use shard::{Asker, Coordinator, Host};
 pub(crate) use shard::{Hosted, replay};
@@ -133,6 +138,7 @@ pub(crate) struct RunConfig {
     pub allows_unclean: bool,
     pub journal: JournalConfig,
     pub tier: Option<TierConfig>,
+    pub relay: Option<RelayConfig>,
     pub wrong_clock: Option<WrongClock>,
 }
 
@@ -217,6 +223,8 @@ pub(crate) struct Process {
     deletes: Vec<ParkedDelete>,
     hash: KeyHash,
     followers: Followers,
+    objects: Objects,
+    forwarding: Forwarding,
     throttles: Throttles,
     shards: Shards,
     deliveries: Option<Deliveries>,
@@ -384,6 +392,8 @@ impl Broker {
             deletes: Vec::new(),
             hash: KeyHash::random(),
             followers: Followers::default(),
+            objects: Objects::new(self.id, self.lives, self.config.relay.unwrap_or_default()),
+            forwarding: Forwarding::default(),
             throttles: Throttles::default(),
             shards: Shards::default(),
             deliveries: None,
@@ -578,7 +588,12 @@ impl Process {
             Timer::Verify(correlation) => self.handle_verification(env, correlation, &Outcomes::unanswered()),
             Timer::Move => self.continue_move(env),
             Timer::EndMove => self.end_move(env),
-            Timer::Stored(call, answer) => self.resume(env, call, Reply::Bucket(*answer)),
+            Timer::Stored(call, answer) => {
+                self.handle_stored_object(env, call, &answer);
+                self.resume(env, call, Reply::Bucket(*answer));
+            }
+            Timer::UploadLate(call) => self.finish_upload(env, call),
+            Timer::BreakLink(link) => self.break_link(link),
             Timer::Resume(call) => self.resume(env, call, Reply::Paused),
             Timer::AlterLate(call) => self.alter_timed_out(env, call),
             Timer::Upkeep => {
@@ -597,6 +612,7 @@ impl Process {
                 self.checkpoint(env);
                 self.scrub_if_due(env, history);
                 self.tick_syncs(env);
+                self.sweep_objects(env);
                 self.wait(env, CHECKPOINT_US, Timer::Checkpoint);
             }
             _ => {}
@@ -604,6 +620,9 @@ impl Process {
     }
 
     fn message(&mut self, env: &mut Env, history: &mut History, from: Address, message: Message) {
+        if let Message::Answer(correlation, answer) = &message {
+            self.handle_forward_answer(*correlation, answer);
+        }
         match message {
             Message::Controlled(correlation, answer) => {
                 self.handle_control_answer(env, history, from, correlation, answer.map(|answer| *answer));
@@ -624,9 +643,20 @@ impl Process {
             Message::RepairResponse(correlation, tp, response) => {
                 self.handle_repair_response(env, correlation, tp, response.map(|response| *response));
             }
-            Message::Reset(connection) => self.fetch_reset(env, from, connection),
+            Message::Reset(connection) => {
+                self.break_link(connection);
+                self.fetch_reset(env, from, connection);
+            }
+            Message::Forward(sequence, correlation, forwarded) => {
+                self.handle_forward(env, history, (from, correlation), sequence, *forwarded);
+            }
+            Message::Answer(call, ClientAnswer::Loaded(is_loaded)) => {
+                self.handle_loaded(env, (from, call), is_loaded);
+            }
             Message::Ask(correlation, request) if correlation > self.since => {
-                self.handle_request(env, history, from, correlation, request);
+                if let Some(request) = self.admit(env, (from, correlation), request) {
+                    self.serve(env, history, (from, correlation), request, Origin::Client);
+                }
             }
             Message::Answer(correlation, ClientAnswer::Transaction(reply)) => {
                 self.handle_verification(env, correlation, &Outcomes::of_reply(reply));
@@ -655,6 +685,10 @@ impl Process {
 
     /// Called after every event: answers requests that can now be answered, and checks the invariants.
     fn settle(&mut self, env: &mut Env, history: &mut History) {
+        if self.config.relay.is_some() {
+            self.begin_uploads(env);
+            self.run_links(env);
+        }
         self.handle_partition_events(env);
         let parked = self.produces.len();
         self.answer_produces(env, history);

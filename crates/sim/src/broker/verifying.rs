@@ -5,11 +5,12 @@ use std::time::Duration;
 use ottla_drivers::outcomes::Outcomes;
 use ottla_drivers::verification::{self, Step};
 use ottla_partition::PartitionError;
+use ottla_partition::append::Acks;
 use ottla_partition::transactions::VerificationGuard;
 use ottla_protocol::generated::ErrorCode;
-use ottla_protocol::records::{BatchHeader, HEADER_BYTES};
 
 use super::Process;
+use super::forwarding::Origin;
 use super::shard::Asker;
 use crate::env::{ANSWER_TIMEOUT_US, Env};
 use crate::message::{ClientRequest, Content, Correlation, Message, Timer, TransactionalWrite};
@@ -21,20 +22,27 @@ const VERIFY_WAIT_US: u64 = 2 * ANSWER_TIMEOUT_US;
 pub(super) struct ParkedWrite {
     write: TransactionalWrite,
     asker: Asker,
+    origin: Origin,
     since_us: u64,
     /// Whether its question is sent. Otherwise it pauses.
     is_asked: bool,
 }
 
 impl Process {
-    pub(super) fn handle_write(&mut self, env: &mut Env, asker: Asker, write: TransactionalWrite) {
+    pub(super) fn handle_write(
+        &mut self,
+        env: &mut Env,
+        asker: Asker,
+        write: TransactionalWrite,
+        origin: Origin,
+    ) {
         let TransactionalWrite { tp, transactional_id, producer, version, .. } = write;
         let Some(partition) = self.partitions.get(&tp).cloned() else {
             return self.refuse_write(env, asker, ErrorCode::NotLeaderOrFollower);
         };
         let (id, now_ms) = (transactional_id.into(), self.wall_ms(env));
         let step = verification::begin(&self.image, &id, producer, version, vec![partition], now_ms);
-        self.verify(env, ParkedWrite { write, asker, since_us: env.now_us, is_asked: false }, step);
+        self.verify(env, ParkedWrite { write, asker, origin, since_us: env.now_us, is_asked: false }, step);
     }
 
     fn verify(&mut self, env: &mut Env, parked: ParkedWrite, step: Step) {
@@ -42,7 +50,7 @@ impl Process {
         let (question, is_asked, wait_us) = match step {
             Step::Done(verifications) => {
                 return match verifications[0] {
-                    Ok(guard) => self.write(env, parked.asker, parked.write, guard),
+                    Ok(guard) => self.write(env, parked, guard),
                     Err(code) => self.refuse_write(env, parked.asker, code),
                 };
             }
@@ -79,21 +87,19 @@ impl Process {
     fn write(
         &mut self,
         env: &mut Env,
-        asker: Asker,
-        write: TransactionalWrite,
+        ParkedWrite { write, asker, origin, .. }: ParkedWrite,
         guard: Option<VerificationGuard>,
     ) {
-        let (now_ms, tp) = (self.wall_ms(env), write.tp);
+        let tp = write.tp;
         match write.content {
             Content::Offset(request) => {
                 let (host, shards) = self.shards(env);
                 shards.groups.ask(env, host, Some(asker), *request, guard);
             }
             Content::Batch(batch) => {
-                let header = BatchHeader::parse(&batch).expect("clients send batches");
                 let partition = self.partitions.get(&tp).ok_or(PartitionError::NotLeader);
                 let appended = partition.and_then(|partition| {
-                    partition.append_transactional(&header, &batch[HEADER_BYTES..], guard, now_ms)
+                    self.append_from(env, origin, (partition, &batch), Acks::All, guard)
                 });
                 self.answer_when_committed(env, asker, tp, appended);
             }

@@ -42,11 +42,19 @@ pub(crate) trait Workload {
     fn tp(&self) -> Tp;
     /// The next request to the leader of that partition in this epoch.
     fn request(&mut self, env: &mut Env, epoch: LeaderEpoch) -> ClientRequest;
+    /// Its request for the leaders. Readers keep the real ones.
+    fn metadata_request(&self) -> ClientRequest {
+        ClientRequest::Metadata
+    }
     /// Tells the history what that request has changed.
     fn sent(&mut self, _history: &mut History) {}
     /// Further requests, which are sent immediately after it.
     fn requests_behind(&self) -> Vec<ClientRequest> {
         Vec::new()
+    }
+    /// The time by which each of those arrives later than the one before it.
+    fn gap_us(&self, _env: &mut Env) -> u64 {
+        0
     }
     /// Handles an answer. Returns how long to pause after the last one, and whether to look up the leader again.
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction;
@@ -135,13 +143,15 @@ impl Client {
                 let next = self.metadata_source % self.brokers + 1;
                 self.metadata_source =
                     if self.last_asked == (next, true) { next % self.brokers + 1 } else { next };
-                (self.metadata_source, ClientRequest::Metadata, Vec::new())
+                (self.metadata_source, self.workload.metadata_request(), Vec::new())
             }
         };
         self.last_asked = (to, false);
         self.workload.sent(history);
         let timeout_us = if known.is_some() { self.workload.timeout_us(env) } else { ANSWER_TIMEOUT_US };
-        for request in std::iter::once(request).chain(behind) {
+        let gap_us = self.workload.gap_us(env);
+        for (request, position) in std::iter::once(request).chain(behind).zip(0..) {
+            env.stall((self.address, to, 0), position * gap_us);
             let correlation = env.correlation();
             self.outstanding.push(correlation);
             env.send(self.address, to, Message::Ask(correlation, request));

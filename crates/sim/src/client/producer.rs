@@ -14,6 +14,11 @@ use crate::message::{ClientAnswer, ClientRequest, Failure, Tp};
 pub(crate) const IN_FLIGHT_MAX: usize = 5;
 /// After one in this many failures, the producer gives up what it has sent.
 const GIVE_UP_ODDS: u64 = 30;
+/// A producer with restarts does that before one in this many requests, and adds this step to its id.
+const RESTART_ODDS: u64 = 12;
+const ID_STEP: i64 = 1 << 24;
+/// The longest time between the batches in flight of such a producer.
+const GAP_US_MAX: u64 = 60_000;
 
 pub(crate) struct Producer {
     tp: Tp,
@@ -34,6 +39,7 @@ pub(crate) struct Producer {
     served_us: u64,
     pace_us: u64,
     has_keys: bool,
+    has_restarts: bool,
 }
 
 struct Sent {
@@ -58,12 +64,19 @@ impl Producer {
             served_us: 0,
             pace_us,
             has_keys: false,
+            has_restarts: false,
         }
     }
 
     /// Gives each record a key of its own, so that compaction keeps it.
     pub(crate) fn with_keys(self) -> Self {
         Self { has_keys: true, ..self }
+    }
+
+    /// Often takes a new id, with which a leader accepts any sequence, and spaces its batches in flight, so that they may take different
+    /// ways. Their order then depends on their entry.
+    pub(crate) fn with_restarts(self, has_restarts: bool) -> Self {
+        Self { has_restarts, ..self }
     }
 
     fn make(&mut self, env: &mut Env) {
@@ -109,12 +122,17 @@ impl Workload for Producer {
             self.last_acknowledged_in = last.acknowledged_in;
         }
         self.sent.iter_mut().for_each(|sent| sent.is_out_of_order = false);
+        let restarts = self.has_restarts && self.sent.is_empty() && env.random.one_in(RESTART_ODDS);
+        if restarts {
+            self.id = self.id.map(|id| ProducerId(id.0 + ID_STEP));
+            (self.epoch, self.sequence, self.last_acknowledged_in) = (0, 0, None);
+        }
         if self.id.is_none() {
             self.sent.clear();
         } else if !self.sent.is_empty() && env.random.one_in(GIVE_UP_ODDS) {
             self.begin_epoch(env);
         }
-        let has_several = self.id.is_some() && env.random.one_in(4);
+        let has_several = self.id.is_some() && (restarts || env.random.one_in(4));
         let count = if has_several { env.random.between(2, IN_FLIGHT_MAX as u64) } else { 1 };
         while (self.sent.len() as u64) < count {
             self.make(env);
@@ -127,6 +145,14 @@ impl Workload for Producer {
         rest.map(|sent| self.produce(sent)).collect()
     }
 
+    fn gap_us(&self, env: &mut Env) -> u64 {
+        if self.has_restarts && env.random.one_in(2) { env.random.below(GAP_US_MAX) } else { 0 }
+    }
+
+    fn metadata_request(&self) -> ClientRequest {
+        ClientRequest::Entries
+    }
+
     fn sent(&mut self, history: &mut History) {
         self.answering = history.oldest_answering(self.tp(), self.asked);
     }
@@ -136,6 +162,9 @@ impl Workload for Producer {
         let Some(at) = self.sent.iter().position(|sent| sent.crc == crc) else {
             return NextAction::look_again(env);
         };
+        if let Some(epoch) = self.id.and_then(|id| history.receiver_of(self.tp, id)) {
+            (self.asked, self.answering) = (epoch, self.answering.min(epoch));
+        }
         let next = match produced {
             Ok(base) => {
                 self.sent[at].acknowledged_in = Some(self.answering);

@@ -350,12 +350,19 @@ impl Workload for Transactor {
         }
     }
 
+    fn metadata_request(&self) -> ClientRequest {
+        ClientRequest::Entries
+    }
+
     fn sent(&mut self, history: &mut History) {
         self.answering = history.oldest_answering(self.tp(), self.asked);
     }
 
     fn answer(&mut self, env: &mut Env, history: &mut History, answer: ClientAnswer) -> NextAction {
         env.trace.tell(|| format!("{}: {answer:?}", self.name()));
+        if let Some(epoch) = self.actor().producer.and_then(|it| history.receiver_of(self.tp(), it.id)) {
+            (self.asked, self.answering) = (epoch, self.answering.min(epoch));
+        }
         let mut next = match self.take(env, history, answer) {
             Ok(()) => {
                 self.actor_mut().next_step();

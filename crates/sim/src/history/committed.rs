@@ -89,6 +89,9 @@ impl History {
         }
         for batch in batches {
             let may_break_sequence = batch.base >= end && self.may_break_sequence(tp, batch);
+            if batch.base >= end && self.is_repeated(tp, batch) {
+                wrong = Some(format!("{batch:?} a second time"));
+            }
             let committed = self.committed.get_or_default(tp);
             if batch.base < end {
                 let known = committed.at(batch.base);

@@ -25,6 +25,7 @@ mod moved;
 mod owners;
 mod proposed;
 mod ranged;
+mod relayed;
 mod removed;
 mod replaced;
 mod replicas;
@@ -53,6 +54,7 @@ use ottla_protocol::wire::Str;
 use crate::broker::{Cleanup, RunConfig};
 use crate::env::Env;
 use crate::message::{Address, Tp};
+use crate::relay::RelayConfig;
 use crate::small_map::SmallMap;
 
 pub(crate) use committed::Committed;
@@ -189,6 +191,9 @@ pub(crate) struct History {
     transactions: BTreeMap<TransactionNumber, Transaction>,
     ledgers: SmallMap<Tp, Ledger>,
     tiers: Tiers,
+    relay: Option<RelayConfig>,
+    /// The epoch of the leader that has last received a batch of each producer.
+    receivers: BTreeMap<(Tp, ProducerId), LeaderEpoch>,
     /// Violated invariants.
     pub(crate) violations: Vec<String>,
 }
@@ -234,6 +239,8 @@ impl History {
             transactions: BTreeMap::new(),
             ledgers: SmallMap::default(),
             tiers: Tiers::default(),
+            relay: config.relay,
+            receivers: BTreeMap::new(),
             violations: Vec::new(),
         }
     }
@@ -251,6 +258,7 @@ impl History {
         self.check_degraded(env, image);
         self.check_stranded(env, image);
         self.check_unreplicated(env, image);
+        self.check_entries(env, image);
         let before = std::mem::replace(&mut self.image, image.clone());
         self.follow_tiers(env, &before);
         self.follow_copy(env);

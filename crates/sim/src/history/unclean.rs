@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use ottla_cluster::image::MetadataImage;
 use ottla_partition::Partition;
+use ottla_partition::read::ReadFrom;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
 
 use super::{History, TransactionNumber, batches_of};
@@ -204,8 +205,9 @@ impl History {
         }
         let bounds = partition.with_open_log(|log| (log.start_offset(), log.end_offset()));
         let Some((start, end)) = bounds.filter(|_| leads) else { return false };
-        // A leader that does not continue the bucket serves nobody until it does. The time does not matter if the log is open.
-        if self.tier(tp).is_some() && partition.bounds(known, 0).is_err() {
+        // A leader that does not continue the bucket serves nobody until it does. One that only waits for its followers' logs counts,
+        // since it uploads meanwhile. The time does not matter if the log is open.
+        if self.tier(tp).is_some() && partition.bounds(ReadFrom::AnyReplica, 0).is_err() {
             env.trace.count("looks at leaders behind the bucket");
             return false;
         }
