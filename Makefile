@@ -107,8 +107,8 @@ images: tools ## build the images ottla-broker, ottla-coordinator and ottla (sta
 test-all: ## every tier of tests, on the programs of `make dist`, with a summary; needs root, Docker and micromamba
 	scripts/test/all $(TIERS)
 
-test-clients: programs ## librdkafka, Kafka's Java client and tools, Python, Go, kcat, S3, Azurite and a browser; ARGS=WORD selects
-	$(SETUP) librdkafka kcat kdc openssl chromium python java franz nextest seaweedfs azurite oidc
+test-clients: programs ## librdkafka, Kafka's Java client and tools, Python, Go, kafkajs, kcat, S3, Azurite and a browser; ARGS=WORD selects
+	$(SETUP) librdkafka kcat kdc openssl chromium python java franz sarama kafkajs old_librdkafka nextest seaweedfs azurite oidc
 	$(TIMED) "real clients" 20 scripts/test/runner clients $(ARGS)
 	$(if $(ARGS),,$(TIMED) "optional features of the client crate" 2 scripts/test/runner client-features)
 	$(if $(ARGS),,$(TIMED) "tour" 2 integration-tests/tour.sh)
@@ -185,7 +185,7 @@ fuzz: tools ## fuzz every decoder and parser for FUZZ_SECONDS each (default 60; 
 
 # Of the load program, only what its loops use is optimized. The clients' generic code is compiled with the program itself.
 bench: tools ## measure the programs of `make dist` beside Kafka and the limits of this machine, for docs/reference/benchmarks.md and README.md
-	$(SETUP) librdkafka openssl python java franz seaweedfs
+	$(SETUP) librdkafka openssl nftables python java franz seaweedfs
 	programs=$${OTTLA_BIN:-$$(scripts/build/static)}; OTTLA_BIN=$$programs cargo bench --locked --profile dev --config .cargo/quick.toml \
 		--config=profile.dev.package.{ottla-{integration-tests,client-sdk},rdkafka{,-sys},futures-{core,util},tracing{,-core}}.opt-level=2 \
 		--config=profile.dev.package.ottla-{cluster,storage}.opt-level=0 \
@@ -199,6 +199,11 @@ bench-cloud-disk: tools ## print only the rows of `make bench` on modelled cloud
 bench-tables: tools ## print only the rows of `make bench` about Iceberg tables, for OTTLA_BIN or the programs of `make dist`
 	$(SETUP) python
 	programs=$${OTTLA_BIN:-$$(scripts/build/static)}; OTTLA_BIN=$$programs .venv/bin/python integration-tests/benches/tables/measure.py $(ARGS)
+
+bench-zones: tools ## print only the rows of `make bench` about relayed topics, for OTTLA_BIN or the programs of `make dist`; needs root or user namespaces
+	$(SETUP) nftables python java
+	programs=$${OTTLA_BIN:-$$(scripts/build/static)}; OTTLA_BIN=$$programs PYTHONPATH=integration-tests/network:integration-tests/benches/tables \
+		.venv/bin/python -B integration-tests/benches/zones/traffic.py $(ARGS)
 
 bench-commands: tools ## time produce, consume, backup, restore and the console's search beside kcat, jq and cp, for OTTLA_BIN or the programs of `make dist`
 	$(SETUP) python kcat

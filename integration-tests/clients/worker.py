@@ -1,4 +1,4 @@
-"""worker.py BOOTSTRAP GROUP TOPIC: a member of a share group with confluent-kafka. It behaves like Worker.java."""
+"""worker.py BOOTSTRAP GROUP TOPIC CLIENT_ID: a member of a share group with confluent-kafka. It behaves like Worker.java."""
 import json
 import sys
 import threading
@@ -6,7 +6,7 @@ import time
 
 from confluent_kafka import AcknowledgeType, KafkaException, ShareConsumer
 
-BOOTSTRAP, GROUP, TOPIC = sys.argv[1:]
+BOOTSTRAP, GROUP, TOPIC, CLIENT_ID = sys.argv[1:]
 closing = threading.Event()
 
 
@@ -23,7 +23,7 @@ def decision(record):
 
 threading.Thread(target=listen, daemon=True).start()
 with ShareConsumer({"bootstrap.servers": BOOTSTRAP, "group.id": GROUP, "share.acknowledgement.mode": "explicit",
-                    "fetch.wait.max.ms": 100, "reconnect.backoff.max.ms": 200, "log_level": 2}) as consumer:
+                    "client.id": CLIENT_ID, "fetch.wait.max.ms": 100, "reconnect.backoff.max.ms": 200, "log_level": 2}) as consumer:
     consumer.subscribe([TOPIC])
     while not closing.is_set():
         try:

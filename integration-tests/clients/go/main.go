@@ -16,9 +16,9 @@ import (
 )
 
 func main() {
-	programs := map[string]func(arguments []string){"member": member, "worker": worker, "joins": joins, "cost": cost}
+	programs := map[string]func(arguments []string){"member": member, "worker": worker, "joins": joins, "cost": cost, "commands": commands}
 	if len(os.Args) < 2 || programs[os.Args[1]] == nil {
-		check(fmt.Errorf("usage: franz member|worker|joins|cost ARGUMENTS"))
+		check(fmt.Errorf("usage: franz member|worker|joins|cost|commands ARGUMENTS"))
 	}
 	programs[os.Args[1]](os.Args[2:])
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// worker BOOTSTRAP GROUP TOPIC is one member of a share group. It behaves like Worker.java.
+// worker BOOTSTRAP GROUP TOPIC CLIENT_ID is one member of a share group. It behaves like Worker.java.
 func worker(arguments []string) {
 	var guard sync.Mutex
 	// By partition, whether the broker has confirmed all acknowledgements since the last poll.
@@ -16,6 +16,7 @@ func worker(arguments []string) {
 	client := connect(arguments[0],
 		kgo.ShareGroup(arguments[1]),
 		kgo.ConsumeTopics(arguments[2]),
+		kgo.ClientID(arguments[3]),
 		kgo.FetchMaxWait(100*time.Millisecond),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			guard.Lock()

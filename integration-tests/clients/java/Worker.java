@@ -11,8 +11,8 @@ import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 
 /**
- * Worker BOOTSTRAP GROUP TOPIC: one member of a share group. It releases or rejects records with the value `release` or `reject`, and
- * releases every tenth of the others once before it accepts it. Ends with its input.
+ * Worker BOOTSTRAP GROUP TOPIC CLIENT_ID: one member of a share group. It releases or rejects records with the value `release` or `reject`,
+ * and releases every tenth of the others once before it accepts it. Ends with its input.
  *
  * <p>Each poll gets a line of JSON: `got_at` and `at`, the machine's monotonic clock in seconds after the poll and after the commit, and
  * `records`, each as [partition, offset, delivery count, decision, whether the broker has confirmed the decision].
@@ -22,7 +22,8 @@ public final class Worker {
 
     public static void main(String[] arguments) {
         String[] pairs = {
-            "bootstrap.servers=" + arguments[0], "group.id=" + arguments[1], "share.acknowledgement.mode=explicit", "fetch.max.wait.ms=100"
+            "bootstrap.servers=" + arguments[0], "group.id=" + arguments[1], "share.acknowledgement.mode=explicit", "fetch.max.wait.ms=100",
+            "client.id=" + arguments[3]
         };
         KafkaShareConsumer<byte[], byte[]> consumer = new KafkaShareConsumer<>(Settings.forShareGroup(pairs));
         Input.haltAtEnd();

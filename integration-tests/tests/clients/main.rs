@@ -33,6 +33,7 @@ mod proxy;
 mod python_clients;
 mod rd;
 mod rdkafka_roundtrip;
+mod relay;
 mod released;
 mod restart;
 mod rights;

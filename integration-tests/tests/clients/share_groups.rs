@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ottla_integration_tests::program::Program;
+use ottla_integration_tests::s3::S3Server;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Broker, Cluster, Node, clients, groups, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
@@ -12,9 +13,12 @@ use serde_json::Value;
 
 use crate::cluster::history::{History, PARTITIONS, TOPIC};
 use crate::rd::{self, Record};
+use crate::relay;
 
 const GROUP: &str = "workers";
 const WAIT_MAX: Duration = Duration::from_secs(90);
+/// The broker in the workers' zone.
+const ENTRY: i32 = 1;
 
 /// One delivery of a record, as `Worker.java` describes it.
 #[derive(Debug)]
@@ -41,7 +45,9 @@ struct Workers {
 
 impl Workers {
     fn start(commands: impl IntoIterator<Item = Command>, bootstrap: &str, topic: &str) -> Workers {
-        let start = |mut command: Command| Program::start(command.args([bootstrap, GROUP, topic]));
+        // The zone only matters for a relayed topic.
+        let arguments = [bootstrap, GROUP, topic, &relay::client_id(ENTRY)];
+        let start = |mut command: Command| Program::start(command.args(arguments));
         Workers { programs: commands.into_iter().map(start).collect(), deliveries: BTreeMap::new() }
     }
 
@@ -117,6 +123,19 @@ impl Drop for Workers {
 
 #[test]
 fn whichever_broker_is_killed_no_acknowledged_record_comes_again_and_none_is_lost() {
+    work_while_brokers_are_killed(prepare_cluster().begin(), |_| ());
+}
+
+#[test]
+fn through_an_entry_of_a_relayed_topic_no_acknowledged_record_comes_again_and_none_is_lost() {
+    let server = S3Server::start();
+    work_while_brokers_are_killed(relay::begin_in_zones(prepare_cluster(), &server), |cluster| {
+        relay::switch(cluster, TOPIC, true);
+        relay::await_entry(cluster, TOPIC, ENTRY);
+    });
+}
+
+fn prepare_cluster() -> Cluster {
     let settings = [
         ("default.replication.factor", "3"),
         ("offsets.topic.num.partitions", "3"),
@@ -124,10 +143,14 @@ fn whichever_broker_is_killed_no_acknowledged_record_comes_again_and_none_is_los
         // Deliveries that a kill interrupts must not use up a record's attempts.
         ("group.share.delivery.count.limit", "10"),
     ];
-    let mut cluster = Cluster::combined(&[&groups::PROMPT[..], &settings].concat());
+    Cluster::prepare_combined(&[&groups::PROMPT[..], &settings].concat())
+}
+
+fn work_while_brokers_are_killed(mut cluster: Cluster, configure_topic: impl FnOnce(&Cluster)) {
     let mut connection = Connection::open(cluster.brokers[0].socket_address());
     connection.configure_group(GROUP, &[("share.auto.offset.reset", "earliest")]);
     let history = History::begin_at(&cluster.bootstrap(), TOPIC, Duration::from_millis(20));
+    configure_topic(&cluster);
     let commands = [clients::java("Worker"), clients::python_command("worker.py"), clients::franz("worker")];
     let mut workers = Workers::start(commands, &cluster.bootstrap(), TOPIC);
     workers.wait_for_progress();

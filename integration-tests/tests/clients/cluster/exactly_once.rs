@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_client_sdk::partition_of_key;
 use ottla_integration_tests::program::Program;
+use ottla_integration_tests::s3::S3Server;
 use ottla_integration_tests::wire::Connection;
 use ottla_integration_tests::{Cluster, Node, cli, clients, groups, repeat_until, wait_until};
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -18,6 +19,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::rd::{TIMEOUT, config_at};
+use crate::relay::{self, Ballast, Traffic};
 
 const INPUT: &str = "input";
 const OUTPUTS: [&str; 3] = ["by-streams", "by-connect", "by-librdkafka"];
@@ -158,6 +160,10 @@ fn copy(bootstrap: &str, alive: &mpsc::Sender<()>) -> KafkaResult<()> {
 
 /// Three brokers with the input and these outputs.
 fn cluster(outputs: &[&str]) -> Cluster {
+    with_topics(prepare_cluster().begin(), outputs)
+}
+
+fn prepare_cluster() -> Cluster {
     let settings = [
         ("default.replication.factor", "3"),
         ("min.insync.replicas", "2"),
@@ -170,7 +176,10 @@ fn cluster(outputs: &[&str]) -> Cluster {
         ("group.streams.min.session.timeout.ms", "10000"),
         ("group.streams.num.standby.replicas", "1"),
     ];
-    let cluster = Cluster::combined(&[&groups::PROMPT[..], &settings].concat());
+    Cluster::prepare_combined(&[&groups::PROMPT[..], &settings].concat())
+}
+
+fn with_topics(cluster: Cluster, outputs: &[&str]) -> Cluster {
     for topic in outputs.iter().chain(&[INPUT]) {
         super::history::create_topic_of(&cluster.bootstrap(), topic, PARTITIONS);
     }
@@ -217,10 +226,10 @@ fn expect_no_problems(cluster: &Cluster, groups: &[&str], topics: &[&str]) {
 }
 
 /// An instance of Kafka Streams without local state.
-fn counting(bootstrap: &str, setting: &str) -> (Program, TempDir) {
+fn counting(bootstrap: &str, settings: &[&str]) -> (Program, TempDir) {
     let state = tempfile::tempdir_in(ottla_integration_tests::work_directory()).expect("a directory");
     let mut command = clients::java("Counting");
-    (Program::start(command.args([bootstrap, INPUT, OUTPUTS[0]]).arg(state.path()).arg(setting)), state)
+    (Program::start(command.args([bootstrap, INPUT, OUTPUTS[0]]).arg(state.path()).args(settings)), state)
 }
 
 #[test]
@@ -230,7 +239,7 @@ fn every_record_counts_once_whichever_broker_is_killed() {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let _ending = Ending(&is_over);
-        let streams = counting(&bootstrap, "session.timeout.ms=10000");
+        let streams = counting(&bootstrap, &["session.timeout.ms=10000"]);
         let mut connect =
             Program::start(clients::java("Numbers").args([&bootstrap, OUTPUTS[1], &PARTITIONS.to_string()]));
         scope.spawn(|| feed(&bootstrap, &is_over));
@@ -242,10 +251,47 @@ fn every_record_counts_once_whichever_broker_is_killed() {
         // Connect's tasks and Streams' store have to go on from what their transactions have stored.
         connect.write_line("");
         drop(streams);
-        let _streams = counting(&bootstrap, "session.timeout.ms=10000");
+        let _streams = counting(&bootstrap, &["session.timeout.ms=10000"]);
         reader.wait_for_progress();
         reader.wait_for_progress();
         println!("{:?}", reader.next);
+    });
+}
+
+#[test]
+fn on_relayed_topics_streams_counts_every_record_once_whichever_broker_is_killed() {
+    const ENTRY: i32 = 1;
+    let server = S3Server::start();
+    let mut cluster = with_topics(relay::begin_in_zones(prepare_cluster(), &server), &OUTPUTS[..1]);
+    for topic in [INPUT, OUTPUTS[0]] {
+        relay::switch(&cluster, topic, true);
+        relay::await_entry(&cluster, topic, ENTRY);
+    }
+    let _ballast = Ballast::start(&cluster, ENTRY);
+    let bootstrap = cluster.bootstrap();
+    let client_id = format!("client.id={}", relay::client_id(ENTRY));
+    let settings = ["session.timeout.ms=10000", "topic.ottla.relay.enable=true", &client_id];
+    let await_relayed = |cluster: &Cluster, reader: &mut Reader| {
+        for topic in [OUTPUTS[0], CHANGELOG] {
+            let before = Traffic::of(cluster, topic);
+            wait_until(WAIT_MAX, &format!("records of {topic} in the bucket"), || {
+                reader.read();
+                let traffic = Traffic::of(cluster, topic).since(before);
+                (traffic.relayed_by_producers > 0 && traffic.relayed_to_followers > 0).then_some(())
+            });
+        }
+    };
+    with_input(&bootstrap, || {
+        let streams = counting(&bootstrap, &settings);
+        let mut reader = Reader::start(&bootstrap, &OUTPUTS[..1]);
+        await_relayed(&cluster, &mut reader);
+        kill_each_broker(&mut cluster, &mut reader);
+        // The next instance restores its store through the entry.
+        drop(streams);
+        let _streams = counting(&bootstrap, &settings);
+        await_relayed(&cluster, &mut reader);
+        reader.wait_for_progress();
+        reader.wait_for_progress();
     });
 }
 
@@ -271,7 +317,8 @@ fn with_the_streams_protocol_a_standby_task_takes_over_and_every_record_counts_o
     let mut cluster = cluster(&OUTPUTS[..1]);
     let bootstrap = cluster.bootstrap();
     with_input(&bootstrap, || {
-        let [killed, (survivor, _state)] = [(); 2].map(|()| counting(&bootstrap, "group.protocol=streams"));
+        let [killed, (survivor, _state)] =
+            [(); 2].map(|()| counting(&bootstrap, &["group.protocol=streams"]));
         let mut reader = Reader::start(&bootstrap, &OUTPUTS[..1]);
         let await_line = |start: &str| {
             let found = || survivor.lines.try_iter().find(|line| line.starts_with(start));
