@@ -100,7 +100,8 @@ fn a_broker_that_cannot_download_is_left_out_and_the_others_continue() {
 fn batches_are_sent_directly_while_the_memory_is_used_up() {
     let mut gatherer = gatherer();
     assert_eq!((0..9).map_while(|_| offer(&mut gatherer, None, OBJECT_BYTES, 0)).count(), 4);
-    let first = gatherer.take_uploads(0).remove(0);
+    let mut uploads = gatherer.take_uploads(0);
+    let first = uploads.remove(0);
     gatherer.finish(&first, Some(ids([2, 3])), 100);
     assert!(offer(&mut gatherer, None, OBJECT_BYTES, 100).is_none());
     drop(first);
