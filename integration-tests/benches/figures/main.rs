@@ -43,6 +43,7 @@ mod tls;
 mod transactions;
 mod turns;
 mod writers;
+mod zones;
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -62,7 +63,7 @@ type Part = (&'static str, usize, fn(&Options, &mut Report));
 /// It has a table of its own, which it also writes when it runs alone.
 const CLIENTS_PART: &str = "sdk";
 /// The parts that have rows in the page.
-const PAGE_PARTS: [Part; 32] = [
+const PAGE_PARTS: [Part; 33] = [
     ("small-batches", 1, produce::small_batches),
     ("produce", 1, produce::large_batches),
     ("partitions", 1, produce::with_java),
@@ -90,6 +91,7 @@ const PAGE_PARTS: [Part; 32] = [
     ("standby", 0, standby::figures),
     ("tables", 0, tables::figures),
     ("tiering", 0, tiering::figures),
+    ("zones", 0, zones::figures),
     ("registry-lookups", 0, registry::lookups),
     ("registry-load", 0, registry::loading),
     (CLIENTS_PART, 0, sdk::figures),
