@@ -8,6 +8,7 @@ import itertools
 import os
 import random
 import re
+import signal
 import statistics
 import struct
 import subprocess
@@ -234,6 +235,7 @@ def main() -> None:
     if os.getpid() == 1 and "ZONES_HOME" in os.environ:
         compare(Bench(Path(os.environ["ZONES_HOME"]), options.quick), not options.without_kafka)
         return
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     if subprocess.run([*UNSHARE, "nft", "add table ip faults"]).returncode:
         print("relayed topic | - | skipped: needs root or user namespaces, and a kernel with nftables")
