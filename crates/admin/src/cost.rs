@@ -193,7 +193,7 @@ impl Cost {
             let layout = layout(&brokers, &topics, directories.as_deref());
             let mut cost = model::cost(&rates, &layout, &prices);
             let settings = settings(client, &cost.topics, &topics).await;
-            cost.savings = model::savings(&cost.topics, &settings, &layout, &prices);
+            cost.savings = model::savings(&cost.topics, &settings, &rates, &layout, &prices);
             cost.notes = notes(&cost, &layout, measure.is_some());
             cost.notes.extend(after.iter().filter_map(|(id, said)| {
                 let (fault, time) = (said.relay_fault.as_ref()?, span(said.relay_fault_ms));
@@ -326,6 +326,11 @@ fn notes(cost: &Cost, layout: &Layout, is_measured: bool) -> Vec<String> {
              `client.id`, with the `broker.rack` of that zone, or set `ottla.rack.networks`.",
             layout.zones - 1,
             layout.zones
+        ));
+    }
+    if let Some(zone) = cost.clients.iter().find(|it| it.problem == "unknown-zone").and_then(|it| it.zone.as_ref()) {
+        notes.push(format!(
+            "No broker has the zone {zone:?} as its `broker.rack`. Check its spelling in the clients' settings and in `ottla.rack.networks`."
         ));
     }
     notes

@@ -1,6 +1,6 @@
 //! Turns the brokers' counts into dollars, and estimates what other settings would save.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::field_values::ZoneCause;
 use ottla_protocol::generated::explain_broker::ExplainedUsage;
@@ -65,6 +65,13 @@ impl Rates {
         let weight = 1000.0 / elapsed_ms as f64;
         self.add_weighted(usage, weight);
         earlier.into_iter().for_each(|earlier| self.add_weighted(earlier, -weight));
+    }
+
+    /// The share of the brokers that would upload objects: those in the producers' zones. It is 1 unless all these zones are known.
+    fn uploading_share(&self, layout: &Layout) -> f64 {
+        let producers = self.clients.iter().filter(|(key, rate)| key.cause == ZoneCause::Producers && **rate >= 1.0);
+        let zones: Option<BTreeSet<_>> = producers.map(|(key, _)| key.zone_has_broker.then_some(&key.names[4])).collect();
+        zones.filter(|zones| !zones.is_empty()).map_or(1.0, |zones| (zones.len() as f64 / layout.zones.max(1) as f64).min(1.0))
     }
 
     fn add_weighted(&mut self, usage: &ExplainedUsage, weight: f64) {
@@ -270,6 +277,7 @@ fn clients(rates: &Rates, layout: &Layout, prices: &Prices) -> Vec<ClientCost> {
 pub(super) fn savings(
     topics: &[TopicCost],
     settings: &BTreeMap<String, Settings>,
+    rates: &Rates,
     layout: &Layout,
     prices: &Prices,
 ) -> Vec<Saving> {
@@ -281,8 +289,8 @@ pub(super) fn savings(
     };
     let sharing = known().filter(|(cost, settings, _)| settings.is_relayed || relayable(cost) > 0.0);
     let shared_rate: f64 = sharing.map(|(cost, ..)| written(cost)).sum();
-    let writes =
-        (layout.brokers as f64 * RELAY_WRITES_PER_SECOND_MIN).max(shared_rate / RELAY_OBJECT_BYTES_MAX);
+    let uploaders = layout.brokers as f64 * rates.uploading_share(layout);
+    let writes = (uploaders * RELAY_WRITES_PER_SECOND_MIN).max(shared_rate / RELAY_OBJECT_BYTES_MAX);
     let relay = Requests { writes, reads: writes * layout.brokers as f64 * layout.distant_share() };
     let mut savings = Vec::new();
     for (cost, settings, stored) in known() {

@@ -50,10 +50,16 @@ fn cost_of(usage: &ExplainedUsage, layout: &Layout) -> Cost {
 
 /// The savings of the topic `a` with these settings, in whole dollars.
 fn savings(a: ExplainedTopicUsage, disk_bytes: f64, settings: &[(&str, &str)]) -> Vec<(Remedy, f64)> {
+    savings_of(&usage(vec![a]), disk_bytes, settings)
+}
+
+fn savings_of(usage: &ExplainedUsage, disk_bytes: f64, settings: &[(&str, &str)]) -> Vec<(Remedy, f64)> {
     let layout = three_zones(disk_bytes);
     let settings = [("a".to_owned(), Settings::of(settings.iter().map(|(key, value)| (*key, *value, true))))];
-    let topics = cost_of(&usage(vec![a]), &layout).topics;
-    let savings = model::savings(&topics, &settings.into(), &layout, &Prices::AWS);
+    let mut rates = Rates::default();
+    rates.add(usage, None);
+    let topics = cost_of(usage, &layout).topics;
+    let savings = model::savings(&topics, &settings.into(), &rates, &layout, &Prices::AWS);
     savings.iter().map(|it| (it.remedy, it.dollars.round())).collect()
 }
 
@@ -119,6 +125,22 @@ fn the_relay_is_suggested_only_where_it_saves_more_than_its_requests() {
 }
 
 #[test]
+fn only_brokers_in_the_zones_of_producers_are_assumed_to_upload() {
+    let saved = |zones: &[(&str, bool)]| {
+        let clients = zones.iter().map(|&(zone, zone_has_broker)| ExplainedZoneClient {
+            zone: zone.into(),
+            zone_has_broker,
+            bytes: MIB,
+            ..Default::default()
+        });
+        let topics = vec![topic("a", 6, [[4, 0, 0], [12, 0, 0], [0; 3]])];
+        savings_of(&ExplainedUsage { clients: clients.collect(), ..usage(topics) }, 0.0, &[])
+    };
+    assert_eq!(saved(&[("x", true)]), [(Remedy::Relay, 760.0)]);
+    assert_eq!(saved(&[("x", true), ("", false)]), [(Remedy::Relay, 638.0)]);
+}
+
+#[test]
 fn follower_fetching_and_tiering_are_suggested_where_they_apply() {
     let read = || topic("a", 0, [[0; 3], [0; 3], [2, 0, 0]]);
     assert_eq!(
@@ -156,4 +178,5 @@ fn clients_are_named_unless_they_only_write_to_a_leader_in_another_zone() {
         found.collect::<Vec<_>>(),
         [("reader", "reads-across-zones", 5), ("misspelled", "unknown-zone", 4), ("silent", "no-zone", 2)]
     );
+    assert!(notes(&cost, &three_zones(0.0), false).iter().any(|it| it.contains(r#"the zone "X""#)));
 }
