@@ -261,6 +261,14 @@ groups:
           summary: "{{ $labels.instance }} keeps failing to use the bucket of tiered storage"
           description: "Requests to the bucket of tiered storage keep failing, or clients keep reading a file that is missing or damaged there."
           runbook: docs/repair/tiering.md#the-bucket-is-unavailable
+      - alert: OttlaRelayBypassed
+        expr: ottla_relay_fault_seconds > 900
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sends the records of relayed topics directly between zones"
+          description: "A fault has kept a broker from using the relay for 15 minutes. Nothing is lost, but traffic between zones is charged."
+          runbook: docs/repair/relay.md
       - alert: OttlaBucketOwnershipInDoubt
         expr: ottla_remote_ownership_in_doubt > 0
         for: 5m
