@@ -273,6 +273,17 @@ fn clients(rates: &Rates, layout: &Layout, prices: &Prices) -> Vec<ClientCost> {
     clients
 }
 
+/// The bytes a second between zones that the relay could carry.
+fn relayable(cost: &TopicCost) -> f64 {
+    cost.producers_bytes_per_second.unwrap_or(0.0) + cost.replication_bytes_per_second.unwrap_or(0.0)
+}
+
+/// The relayed topics that send more bytes between zones than through the bucket.
+pub(super) fn mostly_direct<'a>(topics: &'a [TopicCost], settings: &BTreeMap<String, Settings>) -> Vec<&'a str> {
+    let relayed = topics.iter().filter(|it| settings.get(&it.topic).is_some_and(|it| it.is_relayed));
+    relayed.filter(|it| relayable(it) > it.relayed_bytes_per_second.unwrap_or(0.0)).map(|it| &*it.topic).collect()
+}
+
 /// Only topics with `settings` are considered.
 pub(super) fn savings(
     topics: &[TopicCost],
@@ -284,9 +295,6 @@ pub(super) fn savings(
     let known =
         || topics.iter().filter_map(|it| Some((it, settings.get(&it.topic)?, layout.topics.get(&it.topic)?)));
     let written = |cost: &TopicCost| cost.bytes_in_per_second.unwrap_or(0.0);
-    let relayable = |cost: &TopicCost| {
-        cost.producers_bytes_per_second.unwrap_or(0.0) + cost.replication_bytes_per_second.unwrap_or(0.0)
-    };
     let sharing = known().filter(|(cost, settings, _)| settings.is_relayed || relayable(cost) > 0.0);
     let shared_rate: f64 = sharing.map(|(cost, ..)| written(cost)).sum();
     let uploaders = layout.brokers as f64 * rates.uploading_share(layout);

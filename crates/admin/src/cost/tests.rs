@@ -141,6 +141,16 @@ fn only_brokers_in_the_zones_of_producers_are_assumed_to_upload() {
 }
 
 #[test]
+fn relayed_topics_are_named_if_most_of_their_records_cross_zones() {
+    let named = |replication, enable| {
+        let cost = cost_of(&usage(vec![topic("a", 2, [[0; 3], replication, [0; 3]])]), &three_zones(0.0));
+        let settings = [("a".to_owned(), Settings::of([("ottla.relay.enable", enable, true)].into_iter()))];
+        model::mostly_direct(&cost.topics, &settings.into()).join(" ")
+    };
+    assert_eq!([named([3, 1, 0], "true"), named([1, 3, 0], "true"), named([4, 0, 0], "false")], ["a", "", ""]);
+}
+
+#[test]
 fn follower_fetching_and_tiering_are_suggested_where_they_apply() {
     let read = || topic("a", 0, [[0; 3], [0; 3], [2, 0, 0]]);
     assert_eq!(
