@@ -180,7 +180,7 @@ fn work_while_brokers_are_killed(mut cluster: Cluster, configure_topic: impl FnO
     });
     assert_eq!(lost, None, "lost, after {:?}", lost.and_then(|record| workers.deliveries.get(&record)));
     workers.assert_none_came_again();
-    println!("{written} records, {} deliveries", workers.deliveries.values().map(Vec::len).sum::<usize>());
+    eprintln!("{written} records, {} deliveries", workers.deliveries.values().map(Vec::len).sum::<usize>());
 }
 
 #[test]
