@@ -336,7 +336,9 @@ fn notes(cost: &Cost, layout: &Layout, is_measured: bool) -> Vec<String> {
             layout.zones
         ));
     }
-    if let Some(zone) = cost.clients.iter().find(|it| it.problem == "unknown-zone").and_then(|it| it.zone.as_ref()) {
+    if let Some(zone) =
+        cost.clients.iter().find(|it| it.problem == "unknown-zone").and_then(|it| it.zone.as_ref())
+    {
         notes.push(format!(
             "No broker has the zone {zone:?} as its `broker.rack`. Check its spelling in the clients' settings and in `ottla.rack.networks`."
         ));

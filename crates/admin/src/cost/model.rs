@@ -69,9 +69,13 @@ impl Rates {
 
     /// The share of the brokers that would upload objects: those in the producers' zones. It is 1 unless all these zones are known.
     fn uploading_share(&self, layout: &Layout) -> f64 {
-        let producers = self.clients.iter().filter(|(key, rate)| key.cause == ZoneCause::Producers && **rate >= 1.0);
-        let zones: Option<BTreeSet<_>> = producers.map(|(key, _)| key.zone_has_broker.then_some(&key.names[4])).collect();
-        zones.filter(|zones| !zones.is_empty()).map_or(1.0, |zones| (zones.len() as f64 / layout.zones.max(1) as f64).min(1.0))
+        let producers =
+            self.clients.iter().filter(|(key, rate)| key.cause == ZoneCause::Producers && **rate >= 1.0);
+        let zones: Option<BTreeSet<_>> =
+            producers.map(|(key, _)| key.zone_has_broker.then_some(&key.names[4])).collect();
+        zones
+            .filter(|zones| !zones.is_empty())
+            .map_or(1.0, |zones| (zones.len() as f64 / layout.zones.max(1) as f64).min(1.0))
     }
 
     fn add_weighted(&mut self, usage: &ExplainedUsage, weight: f64) {
@@ -279,9 +283,15 @@ fn relayable(cost: &TopicCost) -> f64 {
 }
 
 /// The relayed topics that send more bytes between zones than through the bucket.
-pub(super) fn mostly_direct<'a>(topics: &'a [TopicCost], settings: &BTreeMap<String, Settings>) -> Vec<&'a str> {
+pub(super) fn mostly_direct<'a>(
+    topics: &'a [TopicCost],
+    settings: &BTreeMap<String, Settings>,
+) -> Vec<&'a str> {
     let relayed = topics.iter().filter(|it| settings.get(&it.topic).is_some_and(|it| it.is_relayed));
-    relayed.filter(|it| relayable(it) > it.relayed_bytes_per_second.unwrap_or(0.0)).map(|it| &*it.topic).collect()
+    relayed
+        .filter(|it| relayable(it) > it.relayed_bytes_per_second.unwrap_or(0.0))
+        .map(|it| &*it.topic)
+        .collect()
 }
 
 /// Only topics with `settings` are considered.

@@ -147,7 +147,10 @@ fn relayed_topics_are_named_if_most_of_their_records_cross_zones() {
         let settings = [("a".to_owned(), Settings::of([("ottla.relay.enable", enable, true)].into_iter()))];
         model::mostly_direct(&cost.topics, &settings.into()).join(" ")
     };
-    assert_eq!([named([3, 1, 0], "true"), named([1, 3, 0], "true"), named([4, 0, 0], "false")], ["a", "", ""]);
+    assert_eq!(
+        [named([3, 1, 0], "true"), named([1, 3, 0], "true"), named([4, 0, 0], "false")],
+        ["a", "", ""]
+    );
 }
 
 #[test]
