@@ -1,8 +1,8 @@
 //! Zones, which are the racks of the brokers: the zone of a client, its entry to a relayed partition, and the brokers that get a
 //! partition's records through the bucket.
 
+use core::net::IpAddr;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use ottla_protocol::acl::Hosts;

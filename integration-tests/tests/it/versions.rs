@@ -5,6 +5,7 @@ mod administration;
 mod consumer_groups;
 mod copies;
 mod groups;
+mod relay;
 mod share_fetch;
 mod share_groups;
 mod streams_groups;
@@ -135,6 +136,8 @@ const SERVED: &[(i16, i16, i16)] = &[
     (1017, 0, 0),
     (1018, 0, 0),
     (1020, 0, 0),
+    (1021, 0, 0),
+    (1022, 0, 0),
 ];
 
 const T0: i64 = 1_700_000_000_000;
@@ -190,6 +193,7 @@ fn every_advertised_version_is_served() {
     share_groups::share_groups(&mut fixture, &topic);
     administration::administration(&mut fixture, &topic);
     copies::copies(&mut fixture);
+    relay::relay(&mut fixture);
     transactions::transactions(&mut fixture);
     share_fetch::share_fetch(&mut fixture, &topic);
     assert_eq!(fixture.tried, wanted, "each advertised API was tried in each version");

@@ -164,7 +164,8 @@ async fn a_leader_that_does_not_know_what_is_committed_finds_what_it_knows_to_be
     };
     lead(1);
     assert_eq!(produce(&client, "t", batch_of(&["b".into()], PRODUCER, 0, 1), 1).await.0, ErrorCode::None);
-    lead(2);
+    // Another broker may have led in the epoch that is skipped.
+    lead(3);
     assert_eq!(offset_at(&client, "t", 0).await, (ErrorCode::None, 0));
     for timestamp in [i64::MAX, -1, -3] {
         let (code, _) = offset_at(&client, "t", timestamp).await;

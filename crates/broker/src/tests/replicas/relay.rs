@@ -322,7 +322,9 @@ async fn a_batch_without_a_valid_header_is_refused_beside_one_that_waits_for_an_
 async fn the_end_of_a_partition_is_known_while_too_few_replicas_are_in_sync() {
     let (mut cluster, _bucket) = start("b").await;
     let client = near(&cluster, 1).await;
+    // The leader has to see each epoch. If it missed one, another broker might have led in it.
     cluster.kill(2).await;
+    fence_the_dead(&cluster).await;
     cluster.kill(3).await;
     assert_eq!(produce(&client, "t", batch(&["uncommitted".to_owned()]), 1).await, (OK, 0));
     fence_the_dead(&cluster).await;
