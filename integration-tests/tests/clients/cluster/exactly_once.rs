@@ -271,25 +271,26 @@ fn on_relayed_topics_streams_counts_every_record_once_whichever_broker_is_killed
     let bootstrap = cluster.bootstrap();
     let client_id = format!("client.id={}", relay::client_id(ENTRY));
     let settings = ["session.timeout.ms=10000", "topic.ottla.relay.enable=true", &client_id];
-    let await_relayed = |cluster: &Cluster, reader: &mut Reader| {
+    let await_relayed = |cluster: &Cluster, reader: &mut Reader, is_relayed: fn(Traffic) -> bool| {
         for topic in [OUTPUTS[0], CHANGELOG] {
             let before = Traffic::of(cluster, topic);
             wait_until(WAIT_MAX, &format!("records of {topic} in the bucket"), || {
                 reader.read();
                 let traffic = Traffic::of(cluster, topic).since(before);
-                (traffic.relayed_by_producers > 0 && traffic.relayed_to_followers > 0).then_some(())
+                is_relayed(traffic).then_some(())
             });
         }
     };
     with_input(&bootstrap, || {
         let streams = counting(&bootstrap, &settings);
         let mut reader = Reader::start(&bootstrap, &OUTPUTS[..1]);
-        await_relayed(&cluster, &mut reader);
+        await_relayed(&cluster, &mut reader, |it| it.relayed_by_producers > 0 && it.relayed_to_followers > 0);
         kill_each_broker(&mut cluster, &mut reader);
         // The next instance restores its store through the entry.
         drop(streams);
         let _streams = counting(&bootstrap, &settings);
-        await_relayed(&cluster, &mut reader);
+        // After the kills, the entry may lead all partitions of a topic, and then forwards nothing.
+        await_relayed(&cluster, &mut reader, |it| it.relayed_to_followers > 0);
         reader.wait_for_progress();
         reader.wait_for_progress();
     });
