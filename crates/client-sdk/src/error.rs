@@ -198,6 +198,20 @@ pub enum Error {
         /// Below this offset the log still has the records that were read; `None` when the leader does not know.
         diverges_at: Option<i64>,
     },
+    /// [`Consumer::read_to_end`](crate::Consumer::read_to_end) has waited for `call_max`, and a transaction is still open.
+    /// The cluster aborts it after its producer's transaction timeout.
+    #[error(
+        "{topic}-{partition}: an open transaction hides the records from offset {offset} on: try again after it has ended or timed out"
+    )]
+    #[non_exhaustive]
+    OpenTransaction {
+        /// The topic's name.
+        topic: String,
+        /// The partition's index.
+        partition: i32,
+        /// The first offset of the transaction.
+        offset: i64,
+    },
     /// The partition is not assigned to this consumer.
     #[error("{topic}-{partition}: not assigned to this consumer: assign it first, or wait for the group to")]
     NotAssigned {
@@ -325,7 +339,7 @@ impl Error {
             }
             Error::Bootstrap { last, .. } | Error::DeadLetter { last, .. } => last.is_retriable(),
             Error::Token { is_retriable, .. } => *is_retriable,
-            Error::TimedOut { .. } => true,
+            Error::TimedOut { .. } | Error::OpenTransaction { .. } => true,
             Error::Aborted { cause, .. } => {
                 cause.as_ref().is_none_or(|cause| cause.is_retriable() || cause.ends_with_transaction())
             }

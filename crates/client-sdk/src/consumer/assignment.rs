@@ -1,6 +1,7 @@
 //! The assigned partitions: their positions, their leaders, and data that was fetched but not returned yet. Decides
 //! what to fetch and what to return; must not know connections.
 
+mod ends;
 mod failures;
 mod followers;
 mod lag;
@@ -354,6 +355,7 @@ impl Assignment {
         match code_of(data.error_code) {
             ErrorCode::None => {
                 state.failures.reset();
+                state.error = None;
                 state.end = Some(readable_end(&data, options.isolation));
                 let preferred = data.preferred_read_replica;
                 if preferred >= 0 && state.leader != Some(preferred) && !state.has_newer_leader(target) {
@@ -445,13 +447,13 @@ impl Assignment {
             StartAt::Beginning => Position::Beginning,
             StartAt::End => Position::End,
             StartAt::Nowhere => {
-                self.fail(&target.place);
-                self.queue_error(Error::OffsetOutOfRange {
+                let error = Error::OffsetOutOfRange {
                     topic: target.place.topic.to_string(),
                     partition: target.place.partition,
                     offset: target.fetch_offset,
-                });
-                return;
+                };
+                self.fail(&target.place, &error);
+                return self.queue_error(error);
             }
         };
         tracing::warn!(place = %target.place, offset = target.fetch_offset, ?start, "offset out of range");
@@ -557,6 +559,7 @@ impl Assignment {
                 state.checked_epoch = state.leader_epoch;
                 state.progress = Progress::at(position);
                 self.wake_fetchers();
+                self.wake();
             }
             Err(error) => self.lookup_failed(place, version, error),
         }
@@ -588,13 +591,14 @@ impl Assignment {
             (Some(shown), Some(end), _) if shown.offset <= end => Start::from(shown),
             (_, _, StartAt::Nowhere) => {
                 let offset = shown.map_or(-1, |shown| shown.offset);
-                self.fail(&check.place);
-                return self.raise(Error::Truncated {
+                let error = Error::Truncated {
                     topic: check.place.topic.to_string(),
                     partition: check.place.partition,
                     offset,
                     diverges_at: end,
-                });
+                };
+                self.fail(&check.place, &error);
+                return self.raise(error);
             }
             (_, Some(end), _) => Position::Offset(end).into(),
             (_, None, StartAt::Beginning) => Position::Beginning.into(),

@@ -11,6 +11,7 @@ mod record;
 mod session;
 mod statistics;
 mod supervisor;
+mod to_end;
 mod truncation;
 
 pub use options::{ConsumerOptions, Isolation, StartAt};
@@ -165,7 +166,7 @@ impl Shared {
     pub(crate) fn add_failed(&self, place: &TopicPartition, error: Error) {
         self.change(|assignment| {
             assignment.add(&[(place.clone(), Position::Beginning.into())]);
-            assignment.fail(place);
+            assignment.fail(place, &error);
             assignment.raise(error);
         });
     }
@@ -308,7 +309,8 @@ impl Consumer {
         self.shared.assignment().position(partition).map(|position| position.offset)
     }
 
-    /// The end of the readable part of a partition, as of the last fetch.
+    /// The end of the readable part of a partition, as of the last fetch. To read all records, use
+    /// [`Consumer::read_to_end`].
     #[must_use]
     pub fn end(&self, partition: &TopicPartition) -> Option<i64> {
         self.shared.assignment().end(partition)
@@ -387,14 +389,23 @@ impl Consumer {
     /// thread from other tasks.
     fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<ConsumerRecord, Error>> {
         let turn = ready!(poll_proceed(context));
-        let asked = self.poll_next_record(context);
-        if asked.is_ready() {
-            turn.made_progress();
-        }
-        asked
+        let filled = ready!(self.poll_fill(context));
+        turn.made_progress();
+        Poll::Ready(filled.map(|()| self.take_record()))
     }
 
-    fn poll_next_record(&mut self, context: &mut Context<'_>) -> Poll<Result<ConsumerRecord, Error>> {
+    /// Returns the first of `records`, which must not be empty.
+    #[inline]
+    fn take_record(&mut self) -> ConsumerRecord {
+        let record = self.records.pop_front().expect("filled by the caller");
+        self.note_shown(&record);
+        self.shared.count_returned(1);
+        record
+    }
+
+    /// Marks the returned records as processed, and waits until `records` is not empty.
+    #[inline]
+    fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Error>> {
         ready!(self.shared.poll_released(context));
         self.shared.is_waiting.store(false, Ordering::Relaxed);
         self.shared.polls.store(self.shared.polls.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
@@ -404,10 +415,8 @@ impl Consumer {
         }
         loop {
             self.drop_stale();
-            if let Some(record) = self.records.pop_front() {
-                self.note_shown(&record);
-                self.shared.count_returned(1);
-                return Poll::Ready(Ok(record));
+            if !self.records.is_empty() {
+                return Poll::Ready(Ok(()));
             }
             if let Some(result) = self.open_batch() {
                 match result {
@@ -489,7 +498,7 @@ impl Consumer {
                 };
                 self.current = None;
                 let mut assignment = self.shared.assignment();
-                assignment.fail(&place);
+                assignment.fail(&place, &error);
                 assignment.meters.errors += 1;
                 Some(Err(error))
             }

@@ -18,6 +18,7 @@ mod refusals;
 mod size_limits;
 mod stale_metadata;
 mod support;
+mod to_end;
 mod transaction_coordinator;
 mod transactions;
 mod truncation;

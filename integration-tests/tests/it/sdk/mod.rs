@@ -8,4 +8,5 @@ mod partitioners;
 mod rebalances;
 mod share;
 mod statistics;
+mod to_end;
 mod transactions;

@@ -20,20 +20,27 @@ const ERRORS_MAX: usize = 64;
 
 impl Assignment {
     /// Stops reading a partition until a seek.
-    pub fn fail(&mut self, place: &TopicPartition) {
+    pub fn fail(&mut self, place: &TopicPartition, error: &Error) {
         let version = self.version();
         self.drop_ready(place);
         if let Some(state) = self.places.get_mut(place) {
             state.failed = true;
+            state.error = Some(error.clone());
             state.version = version;
         }
+    }
+
+    /// Returns the error of a partition that is not read before a seek.
+    pub fn check_failure(&self, place: &TopicPartition) -> Result<(), Error> {
+        let failed = self.places.get(place).filter(|state| state.failed);
+        failed.and_then(|state| state.error.clone()).map_or(Ok(()), Err)
     }
 
     /// Handles a topic whose metadata the cluster refuses. That is reported once; its partitions without a leader wait
     /// for a seek, or are retried later.
     pub fn fail_topic(&mut self, topic: &str, error: Error) {
         if self.retries_denied && is_denied(&error) {
-            if self.back_off(topic, DENIED_PAUSE, Duration::ZERO) {
+            if self.back_off(topic, DENIED_PAUSE, Duration::ZERO, &error) {
                 self.raise(error);
             }
             return;
@@ -43,7 +50,7 @@ impl Assignment {
         });
         let lost: Vec<TopicPartition> = lost.map(|(place, _)| place.clone()).collect();
         if !lost.is_empty() {
-            lost.iter().for_each(|place| self.fail(place));
+            lost.iter().for_each(|place| self.fail(place, &error));
             self.raise(error);
         }
     }
@@ -82,15 +89,16 @@ impl Assignment {
             _ if moved || error.is_retriable() || error.is_unforeseen() => (RETRY_PAUSE, self.report_after),
             _ if self.retries_denied && is_denied(&error) => (DENIED_PAUSE, Duration::ZERO),
             _ => {
-                self.fail(&target.place);
+                self.fail(&target.place, &error);
                 return self.queue_error(error);
             }
         };
         self.meters.retries += 1;
         state.retry_at = Some(Instant::now() + pause);
+        state.error = Some(error.clone());
         if state.failures.is_news_after(report_after) {
             if is_refused && !self.retries_denied {
-                self.fail(&target.place);
+                self.fail(&target.place, &error);
             }
             self.queue_error(lasting_error(&target.place, report_after, error));
         }
@@ -98,18 +106,19 @@ impl Assignment {
 
     /// Handles partitions of a topic that have no known leader. After `limit` that is reported once.
     pub fn leader_missing(&mut self, topic: &str, limit: Duration, error: Error) {
-        if self.back_off(topic, RETRY_PAUSE, limit) {
+        if self.back_off(topic, RETRY_PAUSE, limit, &error) {
             self.raise(lasting_error(topic, limit, error));
         }
     }
 
     /// Pauses the partitions of a topic that have no known leader, so that answers for other partitions do not cause
     /// another lookup. Returns true once, when this has lasted for `limit`.
-    fn back_off(&mut self, topic: &str, pause: Duration, limit: Duration) -> bool {
+    fn back_off(&mut self, topic: &str, pause: Duration, limit: Duration, error: &Error) -> bool {
         let mut is_news = false;
         for (_, state) in self.places.iter_mut().filter(|(place, _)| place.topic.as_str() == topic) {
             if state.leader.is_none() && !state.failed {
                 state.retry_at = Some(Instant::now() + pause);
+                state.error = Some(error.clone());
                 self.meters.retries += 1;
                 is_news |= state.failures.is_news_after(limit);
             }
