@@ -16,7 +16,7 @@
 //! producer.close().await?;
 //!
 //! let mut consumer = client.consumer().start()?;
-//! consumer.assign([(TopicPartition::new("greetings", 0), Position::Beginning)]);
+//! consumer.assign([(TopicPartition::new("greetings", 0), Position::Beginning)]).await?;
 //! let record = consumer.recv().await?;
 //! println!("{:?}", record.value());
 //! # Ok(())
@@ -84,7 +84,7 @@ pub use admin::{
 pub use client::{Client, ClientOptions};
 pub use committed::CommittedOffset;
 pub use concurrent::{ConcurrentConsumer, ConcurrentOptions, HandlerError, Order};
-pub use consumer::{Consumer, ConsumerOptions, ConsumerRecord, Isolation, StartAt};
+pub use consumer::{Consumer, ConsumerOptions, ConsumerRecord, Isolation, PendingSeek, StartAt};
 pub use error::Error;
 pub use group::{Assignor, GroupConsumer, GroupHandle, GroupOptions, GroupProtocol, RebalanceListener};
 pub use metadata::{Broker, Partition, Topic};

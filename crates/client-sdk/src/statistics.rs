@@ -66,6 +66,9 @@ pub struct ConsumerStatistics {
     pub records: Rate,
     /// The bytes of fetched batches, as transmitted.
     pub bytes: Rate,
+    /// The number of offsets that were deleted before the consumer had read them, usually by retention. It has continued at
+    /// the start of the log, and logged a warning with the offsets.
+    pub missed: u64,
     /// How often reading a partition has failed and had to be tried again.
     pub retries: u64,
     /// Errors that were reported in place of a record.

@@ -139,7 +139,7 @@ async fn recover(
                     beginning - 1
                 ));
             }
-            consumer.seek(&place, Position::Beginning)
+            consumer.seek(&place, Position::Beginning).map(drop)
         }
         error if follows && error.is_retriable() => {
             remark(&format!("ottla: {error}; retrying"));

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::future::{Abortable, Aborted, BoxFuture};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -118,7 +117,7 @@ impl Dispatcher {
             if !backlog.has_room() {
                 return;
             }
-            let Poll::Ready(Some(next)) = consumer.poll_next_unpin(context) else { return };
+            let Poll::Ready(next) = consumer.poll_record(context) else { return };
             let taken = next.map(|record| {
                 if !self.handler.dead_letters.as_ref().is_some_and(|it| it.skips(&record)) {
                     backlog.push(&record);

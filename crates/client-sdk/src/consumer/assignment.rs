@@ -5,6 +5,7 @@ mod ends;
 mod failures;
 mod followers;
 mod lag;
+mod out_of_range;
 mod partition_state;
 mod uncommitted;
 
@@ -55,6 +56,8 @@ pub(super) struct Assignment {
     /// all committed.
     pub has_lost_uncommitted: bool,
     removed: Removed,
+    /// The number of offsets that were deleted before they were read.
+    missed: u64,
     pub meters: FetchMeters,
 }
 
@@ -130,6 +133,7 @@ impl Assignment {
             retries_denied: false,
             has_lost_uncommitted: false,
             removed: Removed::default(),
+            missed: 0,
             meters: FetchMeters::default(),
         }
     }
@@ -203,6 +207,15 @@ impl Assignment {
     pub fn position(&self, place: &TopicPartition) -> Option<OffsetAndEpoch> {
         let progress = &self.places.get(place)?.progress;
         progress.offset_and_epoch(&progress.position)
+    }
+
+    /// Whether the position has been looked up.
+    ///
+    /// # Errors
+    /// When it never will be.
+    pub fn has_position(&self, place: &TopicPartition) -> Result<bool, Error> {
+        let state = self.places.get(place).ok_or_else(|| not_assigned(place))?;
+        if state.fetch_offset.is_some() { Ok(true) } else { self.check_failure(place).map(|()| false) }
     }
 
     /// Whether the partition has reached this offset already. Then it is left alone, since a seek forgets to which
@@ -395,7 +408,7 @@ impl Assignment {
             ErrorCode::OffsetOutOfRange if state.has_unseen() => {
                 state.retry_at = Some(Instant::now() + RETRY_PAUSE);
             }
-            ErrorCode::OffsetOutOfRange => self.reset(target, options.start_at),
+            ErrorCode::OffsetOutOfRange => self.reset(&target.place, target.fetch_offset, options.start_at),
             code => {
                 let TopicPartition { topic, partition } = &target.place;
                 self.fetch_failed(target, Error::partition(topic, *partition, code));
@@ -439,25 +452,6 @@ impl Assignment {
         if let Some(state) = state {
             state.end = state.end.or(Some(end));
         }
-    }
-
-    /// The position is not in the log.
-    fn reset(&mut self, target: &FetchTarget, start_at: StartAt) {
-        let start = match start_at {
-            StartAt::Beginning => Position::Beginning,
-            StartAt::End => Position::End,
-            StartAt::Nowhere => {
-                let error = Error::OffsetOutOfRange {
-                    topic: target.place.topic.to_string(),
-                    partition: target.place.partition,
-                    offset: target.fetch_offset,
-                };
-                self.fail(&target.place, &error);
-                return self.queue_error(error);
-            }
-        };
-        tracing::warn!(place = %target.place, offset = target.fetch_offset, ?start, "offset out of range");
-        self.add(&[(target.place.clone(), start.into())]);
     }
 
     /// What has to be looked up before all partitions can be fetched.
@@ -549,20 +543,31 @@ impl Assignment {
     }
 
     /// Sets a position that was looked up.
-    pub fn set_position(&mut self, place: &TopicPartition, version: u64, found: Result<FoundOffset, Error>) {
+    pub fn set_position(
+        &mut self,
+        place: &TopicPartition,
+        version: u64,
+        found: Result<FoundOffset, Error>,
+        start_at: StartAt,
+    ) {
         let Some(state) = self.places.get_mut(place).filter(|state| state.version == version) else { return };
-        match found {
-            Ok(found) => {
-                let position = OffsetAndEpoch { offset: found.offset, leader_epoch: found.leader_epoch };
-                state.fetch_offset = Some(position.offset);
-                state.fetched_epoch = position.leader_epoch;
-                state.checked_epoch = state.leader_epoch;
-                state.progress = Progress::at(position);
-                self.wake_fetchers();
-                self.wake();
-            }
-            Err(error) => self.lookup_failed(place, version, error),
+        let found = match found {
+            Ok(found) => found,
+            Err(error) => return self.lookup_failed(place, version, error),
+        };
+        if let Some(offset) = state.invalid_offset.take()
+            && !self.continues_at_start(place, offset, found.offset, start_at)
+        {
+            return self.add(&[(place.clone(), Position::End.into())]);
         }
+        let state = self.places.get_mut(place).expect("found above");
+        let position = OffsetAndEpoch { offset: found.offset, leader_epoch: found.leader_epoch };
+        state.fetch_offset = Some(position.offset);
+        state.fetched_epoch = position.leader_epoch;
+        state.checked_epoch = state.leader_epoch;
+        state.progress = Progress::at(position);
+        self.wake_fetchers();
+        self.wake();
     }
 
     /// Processes the end offset that the new leader has for the epoch that was read last; `None` when it does not know
@@ -601,8 +606,10 @@ impl Assignment {
                 return self.raise(error);
             }
             (_, Some(end), _) => Position::Offset(end).into(),
-            (_, None, StartAt::Beginning) => Position::Beginning.into(),
-            (_, None, StartAt::End) => Position::End.into(),
+            // The leader also forgets an epoch whose records have been deleted.
+            (_, None, _) => {
+                return self.reset(&check.place, shown.map_or(-1, |shown| shown.offset), start_at);
+            }
         };
         tracing::warn!(place = %check.place, ?end, ?start, "an unclean leader election has truncated the log");
         self.add(&[(check.place.clone(), start)]);

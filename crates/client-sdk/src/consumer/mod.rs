@@ -6,6 +6,7 @@ mod fetcher;
 mod gaps;
 mod hold;
 mod options;
+mod pending_seek;
 mod progress;
 mod record;
 mod session;
@@ -15,6 +16,7 @@ mod to_end;
 mod truncation;
 
 pub use options::{ConsumerOptions, Isolation, StartAt};
+pub use pending_seek::PendingSeek;
 pub use record::ConsumerRecord;
 
 pub(crate) use assignment::not_assigned;
@@ -52,7 +54,7 @@ use progress::Progress;
 /// use ottla_client_sdk::{Position, TopicPartition};
 ///
 /// let mut consumer = client.consumer().start()?;
-/// consumer.assign([(TopicPartition::new("greetings", 0), Position::Beginning)]);
+/// consumer.assign([(TopicPartition::new("greetings", 0), Position::Beginning)]).await?;
 /// let record = consumer.recv().await?;
 /// println!("{} {:?} {:?}", record.offset(), record.key(), record.value());
 /// # Ok(())
@@ -96,6 +98,8 @@ pub(crate) struct Shared {
     changes: AtomicU64,
     /// Wakes the supervisor.
     wake_supervisor: Notify,
+    /// Wakes every [`PendingSeek`] after a round of the supervisor.
+    looked_up: Notify,
     /// Wakes the task that waits in [`Shared::finish`].
     finished: Notify,
     /// How often the program has asked for a record. Only one task writes it, so that no atomic increment is needed.
@@ -224,6 +228,7 @@ impl Consumer {
             assignment: Mutex::new(Assignment::new(report_after)),
             changes: AtomicU64::new(0),
             wake_supervisor: Notify::new(),
+            looked_up: Notify::new(),
             finished: Notify::new(),
             polls: AtomicU64::new(0),
             returned: AtomicU64::new(0),
@@ -250,8 +255,8 @@ impl Consumer {
     }
 
     /// Assigns these partitions and no others. Reading starts at the given positions; a partition that has reached its
-    /// offset already continues undisturbed.
-    pub fn assign(&self, partitions: impl IntoIterator<Item = (TopicPartition, Position)>) {
+    /// offset already continues undisturbed. Await the result to know that the positions have been looked up.
+    pub fn assign(&self, partitions: impl IntoIterator<Item = (TopicPartition, Position)>) -> PendingSeek {
         let mut partitions: Vec<(_, Start)> =
             partitions.into_iter().map(|(place, position)| (place, position.into())).collect();
         self.shared.change(|assignment| {
@@ -259,18 +264,22 @@ impl Consumer {
             partitions.retain(|(place, start)| !assignment.is_at(place, *start));
             assignment.add(&partitions);
         });
+        PendingSeek {
+            shared: self.shared.clone(),
+            places: partitions.into_iter().map(|(place, _)| place).collect(),
+        }
     }
 
-    /// Assigns the current partitions of a topic and no others. Reading starts at the given position.
+    /// Assigns the current partitions of a topic and no others. Reading starts at the given position, which has been looked
+    /// up when this returns.
     ///
     /// # Errors
-    /// [`Error::Topic`] when the topic does not exist.
+    /// [`Error::Topic`] when the topic does not exist; those of [`PendingSeek`].
     pub async fn assign_topic(&self, topic: &str, position: Position) -> Result<(), Error> {
         let known = self.shared.options.client.refresh_topic(topic).await?;
         let partitions =
             (0..known.partitions_count()).map(|index| (TopicPartition::new(topic, index), position));
-        self.assign(partitions);
-        Ok(())
+        self.assign(partitions).await
     }
 
     /// The assigned partitions.
@@ -279,12 +288,14 @@ impl Consumer {
         self.shared.assignment().partitions()
     }
 
-    /// Continues reading at another position. Records that were fetched before are dropped.
+    /// Continues reading at another position. Records that were fetched before are dropped. Await the result, as in
+    /// `seek(&partition, Position::End)?.await?`, to know that the position has been looked up.
     ///
     /// # Errors
     /// [`Error::NotAssigned`].
-    pub fn seek(&self, partition: &TopicPartition, position: Position) -> Result<(), Error> {
-        self.shared.change(|assignment| assignment.seek(partition, position))
+    pub fn seek(&self, partition: &TopicPartition, position: Position) -> Result<PendingSeek, Error> {
+        self.shared.change(|assignment| assignment.seek(partition, position))?;
+        Ok(PendingSeek { shared: self.shared.clone(), places: vec![partition.clone()] })
     }
 
     /// Returns no more records of a partition until [`Consumer::resume`].
@@ -387,7 +398,7 @@ impl Consumer {
 
     /// Polls for a record within tokio's cooperative budget: a program that always finds one would otherwise keep its
     /// thread from other tasks.
-    fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<ConsumerRecord, Error>> {
+    pub(crate) fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<ConsumerRecord, Error>> {
         let turn = ready!(poll_proceed(context));
         let filled = ready!(self.poll_fill(context));
         turn.made_progress();

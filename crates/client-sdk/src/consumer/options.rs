@@ -12,7 +12,11 @@ use crate::share::ShareOptions;
 
 use super::Consumer;
 
-/// Where to start reading without a valid position: none was given or committed, or it is no longer in the log.
+/// Where to start reading without a valid position: none was committed, or it is beyond the end of the log.
+///
+/// If the records at a position have been deleted, reading continues at the start of the log, unless this is
+/// [`StartAt::Nowhere`]. The consumer logs a warning, and counts them in
+/// [`ConsumerStatistics::missed`](crate::ConsumerStatistics::missed).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StartAt {
     /// At the first record of the log.

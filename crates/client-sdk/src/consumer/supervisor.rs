@@ -52,6 +52,7 @@ async fn supervise(shared: &Arc<Shared>, fetchers: &mut JoinSet<()>) {
         let lookups = shared.assignment().pending_lookups();
         report_missing_leaders(shared, &lookups, found);
         find_positions(shared, &lookups).await;
+        shared.looked_up.notify_waiters();
         check_positions(shared, &lookups).await;
         let is_well = lookups.leaders.is_empty() && lookups.positions.is_empty() && lookups.checks.is_empty();
         let wake_at = if is_well {
@@ -127,7 +128,7 @@ async fn find_positions(shared: &Shared, lookups: &PendingLookups) {
         let version =
             lookups.positions.iter().find(|(other, ..)| *other == place).map(|(_, _, version)| *version);
         if let Some(version) = version {
-            assignment.set_position(&place, version, found);
+            assignment.set_position(&place, version, found, shared.options.start_at);
         }
     }
 }

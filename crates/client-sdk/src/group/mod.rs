@@ -14,11 +14,9 @@ pub use handle::GroupHandle;
 pub use options::{GroupOptions, GroupProtocol, RebalanceListener};
 
 use std::fmt;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures_core::Stream;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -27,10 +25,9 @@ use crate::consumer::{Consumer, ConsumerRecord};
 use crate::error::Error;
 use crate::statistics::ConsumerStatistics;
 
-/// A member of a consumer group: a [`Stream`] of the records of the partitions that the group assigns to it.
+/// A member of a consumer group, which reads the partitions that the group assigns to it.
 ///
-/// **A record counts as processed when the next one is asked for.** With `for_each_concurrent`, `buffer_unordered` or a task
-/// for each record, unfinished work is therefore committed, and lost in a crash. To process records in parallel, use a
+/// **A record counts as processed when the next one is asked for**, so finish it first. To process records in parallel, use a
 /// [`ConcurrentConsumer`](crate::ConcurrentConsumer).
 ///
 /// [`GroupConsumer::close`] leaves the group immediately. A member that is only dropped stays in the group until its
@@ -48,6 +45,16 @@ use crate::statistics::ConsumerStatistics;
 /// }
 /// consumer.close().await?;
 /// # Ok(())
+/// # }
+/// ```
+///
+/// It is not a `Stream`, since adapters such as `for_each_concurrent` and `buffered` ask for records before they have
+/// finished earlier ones:
+///
+/// ```compile_fail,E0599
+/// # use futures_util::StreamExt as _;
+/// # async fn example(consumer: ottla_client_sdk::GroupConsumer) {
+/// consumer.for_each_concurrent(10, |_record| async {}).await;
 /// # }
 /// ```
 pub struct GroupConsumer {
@@ -78,6 +85,15 @@ impl GroupConsumer {
     /// not authorized to read is reported once, and tried again every 10 seconds.
     pub async fn recv(&mut self) -> Result<ConsumerRecord, Error> {
         self.consumer.recv().await
+    }
+
+    /// Like [`GroupConsumer::recv`], for a `while let` loop. It never returns `None`.
+    pub async fn next(&mut self) -> Option<Result<ConsumerRecord, Error>> {
+        Some(self.recv().await)
+    }
+
+    pub(crate) fn poll_record(&mut self, context: &mut Context<'_>) -> Poll<Result<ConsumerRecord, Error>> {
+        self.consumer.poll_record(context)
     }
 
     /// Waits for records and returns up to `limit` at a time, like [`Consumer::recv_many`].
@@ -134,16 +150,6 @@ impl fmt::Debug for GroupConsumer {
             .field("group", &group)
             .field("assignment", &self.consumer.assignment())
             .finish_non_exhaustive()
-    }
-}
-
-/// Asking for the next record marks the last one as processed. To process several at once, use
-/// [`GroupOptions::concurrent`] instead of `for_each_concurrent`.
-impl Stream for GroupConsumer {
-    type Item = Result<ConsumerRecord, Error>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        Pin::new(&mut self.consumer).poll_next(context)
     }
 }
 

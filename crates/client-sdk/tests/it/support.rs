@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt as _};
-use ottla_client_sdk::{ConsumerRecord, Error};
+use ottla_client_sdk::{Consumer, ConsumerRecord, Error, GroupConsumer};
 use tokio::time::{Instant, sleep, timeout};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -13,11 +12,25 @@ pub async fn in_time<T>(work: impl Future<Output = T>) -> T {
     timeout(PATIENCE, work).await.expect("an end in time")
 }
 
-/// The next record of a consumer or of a member of a group.
-pub async fn next(
-    consumer: &mut (impl Stream<Item = Result<ConsumerRecord, Error>> + Unpin),
-) -> Result<ConsumerRecord, Error> {
-    in_time(consumer.next()).await.expect("it never ends")
+/// A consumer, or a member of a group.
+pub trait Receiver {
+    async fn receive(&mut self) -> Result<ConsumerRecord, Error>;
+}
+
+impl Receiver for Consumer {
+    async fn receive(&mut self) -> Result<ConsumerRecord, Error> {
+        self.recv().await
+    }
+}
+
+impl Receiver for GroupConsumer {
+    async fn receive(&mut self) -> Result<ConsumerRecord, Error> {
+        self.next().await.expect("it never ends")
+    }
+}
+
+pub async fn next(consumer: &mut impl Receiver) -> Result<ConsumerRecord, Error> {
+    in_time(consumer.receive()).await
 }
 
 /// Waits until the condition holds.

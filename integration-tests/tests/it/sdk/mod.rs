@@ -5,6 +5,7 @@ mod cluster;
 mod concurrent;
 mod consumer_protocol;
 mod partitioners;
+mod positions;
 mod rebalances;
 mod share;
 mod statistics;

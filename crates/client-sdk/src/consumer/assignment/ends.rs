@@ -1,7 +1,5 @@
 //! Whether a partition has been read up to an offset, and why not.
 
-use ottla_protocol::generated::ErrorCode;
-
 use super::Assignment;
 use crate::consumer::{ConsumerOptions, Isolation};
 use crate::error::Error;
@@ -21,20 +19,18 @@ impl Assignment {
 
     /// The error for a partition that has not advanced towards the high watermark `end` for `call_max`.
     pub fn stall_error(&self, place: &TopicPartition, end: i64, options: &ConsumerOptions) -> Error {
-        let last = self.places.get(place).and_then(|state| state.error.clone());
+        let is_well = self.places.get(place).is_some_and(|state| state.error.is_none());
+        let is_held_back = options.isolation == Isolation::Committed && is_well;
         let position = self.position(place).map(|at| at.offset);
-        let is_held_back = options.isolation == Isolation::Committed && last.is_none();
         match position.filter(|_| is_held_back && position == self.end(place)) {
             Some(offset) => {
                 Error::OpenTransaction { topic: place.topic.to_string(), partition: place.partition, offset }
             }
-            None => Error::TimedOut {
-                what: format!("reading {place} up to offset {end}"),
-                after: options.client.call_max(),
-                last: Box::new(last.unwrap_or_else(|| {
-                    Error::partition(&place.topic, place.partition, ErrorCode::RequestTimedOut)
-                })),
-            },
+            None => self.timed_out(
+                place,
+                format!("reading {place} up to offset {end}"),
+                options.client.call_max(),
+            ),
         }
     }
 }

@@ -36,6 +36,13 @@ impl Assignment {
         failed.and_then(|state| state.error.clone()).map_or(Ok(()), Err)
     }
 
+    /// The error for a wait that has ended in vain, with the partition's last error as its cause.
+    pub fn timed_out(&self, place: &TopicPartition, what: String, after: Duration) -> Error {
+        let silence = || Error::partition(&place.topic, place.partition, ErrorCode::RequestTimedOut);
+        let last = self.places.get(place).and_then(|state| state.error.clone()).unwrap_or_else(silence);
+        Error::TimedOut { what, after, last: Box::new(last) }
+    }
+
     /// Handles a topic whose metadata the cluster refuses. That is reported once; its partitions without a leader wait
     /// for a seek, or are retried later.
     pub fn fail_topic(&mut self, topic: &str, error: Error) {

@@ -17,6 +17,7 @@ impl Assignment {
             partitions,
             records: self.meters.records.read(),
             bytes: self.meters.bytes.read(),
+            missed: self.missed,
             retries: self.meters.retries,
             errors: self.meters.errors,
             fetch_latency: self.meters.latency.read(),

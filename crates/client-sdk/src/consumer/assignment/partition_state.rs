@@ -20,6 +20,8 @@ pub(super) struct PartitionState {
     pub leader_epoch: i32,
     pub source: Source,
     pub start: Position,
+    /// The position that was not in the log, while the log's start is looked up to tell why.
+    pub invalid_offset: Option<i64>,
     /// The next offset to fetch; `None` until `start` has been looked up.
     pub fetch_offset: Option<i64>,
     /// The leader epoch of the record before `fetch_offset`; -1 if unknown.
@@ -66,6 +68,7 @@ impl PartitionState {
             leader_epoch: -1,
             source: Source::Leader,
             start,
+            invalid_offset: None,
             fetch_offset: offset,
             fetched_epoch: leader_epoch,
             checked_epoch: -1,

@@ -75,7 +75,7 @@ impl Member {
             Some(listener) => self.with_heartbeats(listener.positions(&fresh)).await,
             None => Vec::new(),
         };
-        let own: BTreeMap<TopicPartition, Position> = own.into_iter().collect();
+        let own = self.look_up(own).await;
         let mut bare = fresh.clone();
         bare.retain(|place| !committed.contains_key(place) && !own.contains_key(place));
         let start_positions = self.commit_start_positions(&bare).await;
@@ -108,6 +108,16 @@ impl Member {
         }
         self.owned.extend(fresh);
         Ok(true)
+    }
+
+    /// Turns the listener's positions into offsets where that is possible now, so that they are fixed before `assigned` is called.
+    async fn look_up(&self, wanted: Vec<(TopicPartition, Position)>) -> BTreeMap<TopicPartition, Position> {
+        let isolation = self.options.consumer.isolation;
+        let found = self
+            .with_heartbeats(offsets::find_within(&self.handle.client, &wanted, isolation, FIND_MAX))
+            .await;
+        let found = found.into_iter().map(|(place, found)| (place, Position::Offset(found.offset)));
+        wanted.into_iter().chain(found).collect()
     }
 
     /// Where [`StartAt::End`] begins: at the first record of a partition that was added to its topic, otherwise at the
