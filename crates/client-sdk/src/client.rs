@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -14,12 +14,16 @@ use ottla_protocol::sasl::SaslLogin;
 use ottla_protocol::settings::typed;
 use ottla_protocol::wire::{Message, Str};
 use ottla_transport::client::ClientError;
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use crate::admin::Admin;
 use crate::connection::{Connection, ConnectionOptions, ExpectedBroker, required_mechanisms};
 use crate::consumer::ConsumerOptions;
+use crate::contact;
 use crate::error::{Error, code_of};
+use crate::health::Health;
 use crate::message::{AnyRequest, AnyResponse};
 use crate::metadata::{ClusterMetadata, Topic};
 use crate::oauth::{OAuthLogin, Tokens};
@@ -44,6 +48,7 @@ pub struct ClientOptions {
     pub(crate) connection: ConnectionOptions,
     pub(crate) tls: Option<Tls>,
     call_max: Duration,
+    close_max: Duration,
     unknown_topic_max: Duration,
     metadata_age_max: Duration,
     pub(crate) rack: Option<Str>,
@@ -90,6 +95,13 @@ impl ClientOptions {
     /// Time limit for a call with all its retries; 60 s by default.
     pub fn call_max(mut self, limit: Duration) -> Self {
         self.call_max = limit.min(TIMEOUT_MAX);
+        self
+    }
+
+    /// How long a group member or a transactional producer waits for brokers when it is closed: to commit or abort, and to
+    /// leave its group; 5 s by default.
+    pub fn close_max(mut self, limit: Duration) -> Self {
+        self.close_max = limit.min(TIMEOUT_MAX);
         self
     }
 
@@ -171,9 +183,12 @@ fn is_address(text: &str) -> bool {
 
 impl ClientOptions {
     /// A client that has not connected yet.
-    pub(crate) fn unconnected(self) -> Client {
+    pub(crate) fn unconnected(mut self) -> Client {
+        self.connection.contact = Arc::default();
         let shared = Shared {
             options: self,
+            runtime: Handle::try_current().ok(),
+            monitor: OnceLock::new(),
             cluster: Mutex::new(Arc::new(ClusterMetadata::default())),
             expected: Mutex::new(None),
             metadata_requests: AtomicU64::new(0),
@@ -239,6 +254,10 @@ struct ExpectedCluster {
 
 struct Shared {
     options: ClientOptions,
+    /// Where the monitor runs, since any thread may ask for the client's health.
+    runtime: Option<Handle>,
+    /// Aborts the task of [`contact::monitor`] when it is dropped.
+    monitor: OnceLock<JoinSet<()>>,
     /// See [`internals::avoid_cluster_denials`](crate::internals::avoid_cluster_denials).
     lacks_cluster_describe: AtomicBool,
     /// Cached metadata, replaced as a whole.
@@ -276,9 +295,11 @@ impl Client {
                 tokens: None,
                 tls: None,
                 any_throttle: Arc::default(),
+                contact: Arc::default(),
             },
             tls: None,
             call_max: Duration::from_secs(60),
+            close_max: Duration::from_secs(5),
             unknown_topic_max: Duration::from_secs(5),
             metadata_age_max: Duration::from_secs(300),
             rack: None,
@@ -309,6 +330,35 @@ impl Client {
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
+    }
+
+    /// Whether any broker responds. Consumers and producers have a `health` of their own, which includes this one.
+    ///
+    /// From the first call on, the client sends a small request whenever it has heard nothing for a second. The first call on an
+    /// idle client may therefore miss that brokers have just failed.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.start_monitor();
+        self.shared.options.connection.contact.watch(|| self.connected_address().is_some())
+    }
+
+    /// Whether the monitor has found that no broker responds.
+    pub(crate) fn has_outage(&self) -> bool {
+        self.shared.options.connection.contact.has_outage()
+    }
+
+    /// Makes the client notice and log when no broker responds.
+    pub(crate) fn start_monitor(&self) {
+        let Some(runtime) = &self.shared.runtime else { return };
+        self.shared.monitor.get_or_init(|| {
+            let client = Arc::downgrade(&self.shared);
+            let addresses = move || {
+                client.upgrade().map(|shared| Client { shared }.known_addresses()).unwrap_or_default()
+            };
+            let mut task = JoinSet::new();
+            task.spawn_on(contact::monitor(self.shared.options.connection.clone(), addresses), runtime);
+            task
+        });
     }
 
     /// The metadata of a topic, from the cache or from the cluster.
@@ -429,6 +479,10 @@ impl Client {
 
     pub(crate) fn call_max(&self) -> Duration {
         self.shared.options.call_max
+    }
+
+    pub(crate) fn close_max(&self) -> Duration {
+        self.shared.options.close_max
     }
 
     pub(crate) fn throttled_until(&self) -> Option<Instant> {

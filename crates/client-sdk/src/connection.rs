@@ -18,6 +18,7 @@ use ottla_transport::client::{
 use ottla_transport::tls::ClientTls;
 use tokio::time::Instant;
 
+use crate::contact::Contact;
 use crate::error::{Error, check};
 use crate::message::{AnyRequest, AnyResponse, api_key};
 use crate::oauth::Tokens;
@@ -57,6 +58,7 @@ pub(crate) struct ConnectionOptions {
     pub tls: Option<Arc<ClientTls>>,
     /// The pauses of all connections that were opened with these options. Nothing waits for it.
     pub any_throttle: Arc<Throttle>,
+    pub contact: Arc<Contact>,
 }
 
 impl ConnectionOptions {
@@ -85,6 +87,7 @@ pub(crate) struct Connection {
     /// Half of the time until the broker requires the client to log in again (KIP-368).
     renew_at: Option<Instant>,
     throttle: Throttle,
+    contact: Arc<Contact>,
     any_throttle: Arc<Throttle>,
 }
 
@@ -97,6 +100,7 @@ impl Connection {
         expected: Option<&'a ExpectedBroker>,
     ) -> BoxFuture<'a, Result<Connection, Error>> {
         Box::pin(async move {
+            options.contact.note_request();
             let Some(tokens) = &options.tokens else {
                 return Connection::open_with(address, options, expected, None).await;
             };
@@ -170,6 +174,7 @@ impl Connection {
             renew_at,
             throttle: Throttle::default(),
             any_throttle: options.any_throttle.clone(),
+            contact: options.contact.clone(),
             transport,
             address: broker,
             versions: HashMap::new(),
@@ -356,6 +361,9 @@ impl Connection {
             () = self.throttle.over() => {}
             () = self.transport.ended() => {}
         }
+        if answered {
+            self.contact.note_request();
+        }
         // A broker that hangs does not read, so the write could block forever.
         let sent = self.transport.send_pieces(request.api_key(), version, &pieces, answered);
         let sent = self.throttle.within(self.request_max, sent).await;
@@ -372,7 +380,10 @@ impl Connection {
 
     pub async fn receive(&self, limit: Duration, pending: PendingResponse) -> Result<Bytes, Error> {
         let frame = self.throttle.within(limit, pending).await;
-        frame.unwrap_or(Err(ClientError::Timeout(limit))).map_err(|source| self.failed(source))
+        let frame =
+            frame.unwrap_or(Err(ClientError::Timeout(limit))).map_err(|source| self.failed(source))?;
+        self.contact.note_response();
+        Ok(frame)
     }
 
     /// Decodes an answer, and begins the pause that it demands.
@@ -465,6 +476,7 @@ mod tests {
         let options = ConnectionOptions {
             client_id: "test".to_owned(),
             any_throttle: Arc::default(),
+            contact: Arc::default(),
             connect_max: Duration::from_secs(60),
             request_max: Duration::from_secs(2),
             login: None,

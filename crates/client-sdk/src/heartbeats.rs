@@ -25,6 +25,7 @@ use crate::client::{Client, Route};
 use crate::committed::Committer;
 use crate::coordinator;
 use crate::error::{Error, check};
+use crate::health::LastFailure;
 use crate::offsets::TopicPartition;
 use crate::retry::{Backoff, FailureStreak, Retries};
 
@@ -114,18 +115,19 @@ pub(crate) fn random_uuid() -> Uuid {
 }
 
 impl Heartbeats {
-    /// Joins without partitions, and keeps the member's epoch in `me`. `report` gets failures that are retried, once
-    /// they have lasted for `call_max`.
+    /// Joins without partitions, and keeps the member's epoch in `me`. Failures that are retried are noted in
+    /// `last_failure`, and `report` gets them once they have lasted for `call_max`.
     pub fn start(
         client: Client,
         subscription: Subscription,
         me: Arc<Mutex<Committer>>,
+        last_failure: Arc<LastFailure>,
         report: impl Fn(Error) + Send + 'static,
     ) -> Heartbeats {
         let (state, receiver) = watch::channel(State::default());
         let subscription = watch::Sender::new(subscription);
         let sender = Arc::new(Sender { client, subscription, me, state, due: Notify::new() });
-        let task = tokio::spawn(sender.clone().run(report));
+        let task = tokio::spawn(sender.clone().run(last_failure, report));
         Heartbeats { sender, state: receiver, task }
     }
 
@@ -214,7 +216,7 @@ impl Sender {
         self.me.lock().expect("no panic under this lock").clone()
     }
 
-    async fn run(self: Arc<Self>, report: impl Fn(Error)) {
+    async fn run(self: Arc<Self>, last_failure: Arc<LastFailure>, report: impl Fn(Error)) {
         let (mut coordinator, mut epoch) = (None, JOIN_EPOCH);
         let (mut failures, mut backoff) = (FailureStreak::default(), Backoff::default());
         // What the coordinator knows to be owned. After a failure all is sent again, and then the answer is complete too.
@@ -230,6 +232,7 @@ impl Sender {
             match self.send(&mut coordinator, epoch, told.is_none(), news).await {
                 Ok(answer) => {
                     (failures, backoff) = Default::default();
+                    last_failure.clear();
                     (epoch, told) = (answer.epoch, Some(owned));
                     self.me.lock().expect("no panic under this lock").generation = epoch;
                     self.state.send_if_modified(|state| state.accept(answer.assigned));
@@ -242,6 +245,7 @@ impl Sender {
                 }
                 Err(error) if error.is_retriable() || coordinator::is_coordinator_error(&error) => {
                     (coordinator, told) = (None, None);
+                    last_failure.note(&error);
                     if failures.is_news_after(self.client.call_max()) {
                         report(error);
                     }

@@ -40,10 +40,12 @@ mod committed;
 mod concurrent;
 mod connection;
 mod consumer;
+mod contact;
 mod coordinator;
 mod current;
 mod error;
 mod group;
+mod health;
 mod heartbeats;
 #[doc(hidden)]
 pub mod internals;
@@ -87,6 +89,7 @@ pub use concurrent::{ConcurrentConsumer, ConcurrentOptions, HandlerError, Order}
 pub use consumer::{Consumer, ConsumerOptions, ConsumerRecord, Isolation, PendingSeek, StartAt};
 pub use error::Error;
 pub use group::{Assignor, GroupConsumer, GroupHandle, GroupOptions, GroupProtocol, RebalanceListener};
+pub use health::Health;
 pub use metadata::{Broker, Partition, Topic};
 pub use oauth::OAuthLogin;
 pub use offsets::{FoundOffset, Position, TopicPartition};
@@ -100,14 +103,14 @@ pub use ottla_transport::client::ClientError;
 pub use partitioner::{Partitioner, partition_of_key};
 pub use probe::Probe;
 pub use producer::{
-    Acks, Delivery, Producer, ProducerOptions, Receipt, Spread, Transaction, TransactionalOptions,
-    TransactionalProducer,
+    Acks, Delivery, Producer, ProducerHandle, ProducerOptions, Receipt, Spread, Transaction,
+    TransactionalOptions, TransactionalProducer,
 };
 pub use record::Record;
 pub use share::{ShareConsumer, ShareOptions, ShareRecord};
 pub use statistics::{
     ConsumerStatistics, HandlerStatistics, Latency, PartitionStatistics, ProducerStatistics, Rate,
-    ShareStatistics,
+    ShareStatistics, TransactionStatistics,
 };
 pub use tls::Tls;
 

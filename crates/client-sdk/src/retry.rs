@@ -111,7 +111,11 @@ pub(crate) struct Retries {
 
 impl Retries {
     pub fn new(what: impl Into<String>, limit: Duration) -> Retries {
-        let began = Instant::now();
+        Retries::since(Instant::now(), what, limit)
+    }
+
+    /// For a call whose time has begun earlier.
+    pub fn since(began: Instant, what: impl Into<String>, limit: Duration) -> Retries {
         let (deadline, backoff) = (began + limit, Backoff::default());
         Retries { what: what.into(), began, deadline, backoff, last: None, lost_answer: false }
     }

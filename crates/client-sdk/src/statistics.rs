@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use serde::{Serialize, Serializer};
+
 use crate::offsets::TopicPartition;
 
 /// A count, and how fast it grows.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Rate {
     /// Since the producer or consumer has started.
@@ -16,23 +18,28 @@ pub struct Rate {
 }
 
 /// The durations measured in the last 30 to 60 seconds; all zero if there were none. Percentiles are up to 7 % too high.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+/// They are serialized in milliseconds, as `p50_ms` and so on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Latency {
     /// How many durations were measured in that time.
     pub count: u64,
     /// The median.
+    #[serde(rename = "p50_ms", serialize_with = "milliseconds")]
     pub p50: Duration,
     /// The 95th percentile.
+    #[serde(rename = "p95_ms", serialize_with = "milliseconds")]
     pub p95: Duration,
     /// The 99th percentile.
+    #[serde(rename = "p99_ms", serialize_with = "milliseconds")]
     pub p99: Duration,
     /// The longest.
+    #[serde(rename = "max_ms", serialize_with = "milliseconds")]
     pub max: Duration,
 }
 
 /// A snapshot of a producer; [`Producer::statistics`](crate::Producer::statistics) takes it.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct ProducerStatistics {
     /// Records that were written, also in transactions that were aborted later.
@@ -51,16 +58,31 @@ pub struct ProducerStatistics {
     pub request_latency: Latency,
     /// What unacknowledged records use of [`buffer_bytes`](crate::ProducerOptions::buffer_bytes).
     pub buffered_bytes: usize,
+    /// Only for a [`TransactionalProducer`](crate::TransactionalProducer).
+    pub transactions: Option<TransactionStatistics>,
+}
+
+/// How the transactions of a producer have ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct TransactionStatistics {
+    /// Those that are committed.
+    pub committed: u64,
+    /// Those that were aborted or dropped, or whose commit has failed.
+    pub aborted: u64,
+    /// Those that have ended with [`Error::CommitUnknown`](crate::Error::CommitUnknown).
+    pub unknown: u64,
 }
 
 /// A snapshot of a consumer; [`Consumer::statistics`](crate::Consumer::statistics) takes it.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct ConsumerStatistics {
     /// The sum of the lags of all assigned partitions; `None` while one of them is not known, or while the consumer
     /// waits for its assignment. It is 0 for a member to which the group has assigned no partitions.
     pub lag: Option<u64>,
-    /// The assigned partitions.
+    /// The assigned partitions. They are serialized under names such as `orders-0`.
+    #[serde(serialize_with = "by_name")]
     pub partitions: BTreeMap<TopicPartition, PartitionStatistics>,
     /// Records that were returned to the program.
     pub records: Rate,
@@ -83,7 +105,7 @@ pub struct ConsumerStatistics {
 }
 
 /// What the handlers of a [`ConcurrentConsumer`](crate::ConcurrentConsumer) do.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct HandlerStatistics {
     /// Records whose handler has succeeded.
@@ -103,7 +125,7 @@ pub struct HandlerStatistics {
 }
 
 /// How far a consumer has read a partition.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct PartitionStatistics {
     /// The offset of the next record to be returned; `None` while it is being looked up. For a concurrent consumer it is
@@ -115,7 +137,8 @@ pub struct PartitionStatistics {
     /// Each fetch updates it. From the consumer's first snapshot on, it is also looked up every second while the
     /// partition is not fetched: when it is paused, has failed, or the buffer is full.
     pub end: Option<i64>,
-    /// The number of offsets from `position` to `end`, if both are known. Transaction markers, aborted and compacted
+    /// The number of offsets from `position` to `end`, if both are known. It is `None` while the leader does not respond,
+    /// since `end` is outdated then. Transaction markers, aborted and compacted
     /// records count until the consumer has skipped them, which it does when the program asks for a record.
     pub lag: Option<u64>,
     /// Whether the partition is paused. A concurrent consumer pauses those that use too much of its buffer.
@@ -124,7 +147,7 @@ pub struct PartitionStatistics {
 
 /// A snapshot of a member of a share group; [`ShareConsumer::statistics`](crate::ShareConsumer::statistics) takes it.
 /// Only the group as a whole has a lag: see [`ShareOffset`](crate::ShareOffset).
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct ShareStatistics {
     /// Records that were fetched and locked for this member.
@@ -141,4 +164,16 @@ pub struct ShareStatistics {
     pub fetch_latency: Latency,
     /// The keys and values of fetched records that were not returned yet.
     pub buffered_bytes: usize,
+}
+
+fn milliseconds<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_f64(duration.div_duration_f64(Duration::from_millis(1)))
+}
+
+/// JSON allows only strings as keys.
+fn by_name<S: Serializer>(
+    partitions: &BTreeMap<TopicPartition, PartitionStatistics>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(partitions.iter().map(|(place, partition)| (place.to_string(), partition)))
 }

@@ -45,6 +45,9 @@ pub(super) fn run(
             () = stop.notified() => {}
             () = failed => {}
         }
+        if let Some(failure) = &dispatcher.failure {
+            consumer.handle().note_stop(failure);
+        }
         // The member drains its partitions before its last commit.
         let draining = poll_fn(|context| {
             dispatcher.poll(None, context);

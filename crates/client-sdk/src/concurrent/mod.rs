@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::Error;
 use crate::group::GroupHandle;
+use crate::health::Health;
 use crate::statistics::ConsumerStatistics;
 
 /// A member of a consumer group that handles many records at once; created by
@@ -51,7 +52,7 @@ pub struct ConcurrentConsumer {
 }
 
 impl ConcurrentConsumer {
-    /// The handle for statistics and for changing the subscription, from any task. Its commits stop at the first
+    /// The handle for health, statistics and changing the subscription, from any task. Its commits stop at the first
     /// unfinished record, too.
     #[must_use]
     pub fn handle(&self) -> &GroupHandle {
@@ -62,6 +63,12 @@ impl ConcurrentConsumer {
     #[must_use]
     pub fn statistics(&self) -> ConsumerStatistics {
         self.handle.statistics()
+    }
+
+    /// See [`GroupHandle::health`]. After a failure that stops the consumer, it is [`Health::Stopped`] with that error.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.handle.health()
     }
 
     /// Waits until `shutdown` is ready, and then [closes](ConcurrentConsumer::close) the consumer. Returns earlier if a
@@ -83,7 +90,7 @@ impl ConcurrentConsumer {
     }
 
     /// Waits up to [`ConcurrentOptions::drain_max`] for the work that has begun, commits what is finished, and leaves the
-    /// group.
+    /// group. The last two steps take at most [`close_max`](crate::ClientOptions::close_max) (5 s), also during an outage.
     ///
     /// # Errors
     /// The failure that has stopped the consumer: [`Error::Handler`], [`Error::DeadLetter`], or an error of reading that a

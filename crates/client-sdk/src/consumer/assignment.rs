@@ -40,6 +40,8 @@ pub(super) struct Assignment {
     places: BTreeMap<TopicPartition, PartitionState>,
     /// Set until partitions are added, even none, and again when some are removed.
     awaits_partitions: bool,
+    /// Whether all partitions have been seen with a position. Later lookups do not affect the consumer's health.
+    has_started: bool,
     ready: VecDeque<FetchedBatches>,
     ready_bytes: usize,
     errors: VecDeque<Error>,
@@ -123,6 +125,7 @@ impl Assignment {
         Assignment {
             places: BTreeMap::new(),
             awaits_partitions: true,
+            has_started: false,
             ready: VecDeque::new(),
             ready_bytes: 0,
             errors: VecDeque::new(),
@@ -350,7 +353,7 @@ impl Assignment {
                 fetch_offset,
                 leader_epoch: state.leader_epoch,
                 version: state.version,
-                has_end: state.end.is_some(),
+                has_end: state.end.is_some() && !state.last_failure.is_set(),
                 follower,
             });
             plan.hides_rack |= state.source.hides_rack(now);
@@ -368,7 +371,7 @@ impl Assignment {
         match code_of(data.error_code) {
             ErrorCode::None => {
                 state.failures.reset();
-                state.error = None;
+                state.last_failure.clear();
                 state.end = Some(readable_end(&data, options.isolation));
                 let preferred = data.preferred_read_replica;
                 if preferred >= 0 && state.leader != Some(preferred) && !state.has_newer_leader(target) {
@@ -451,6 +454,7 @@ impl Assignment {
         let state = self.places.get_mut(&target.place).filter(|state| state.version == target.version);
         if let Some(state) = state {
             state.end = state.end.or(Some(end));
+            state.last_failure.clear();
         }
     }
 

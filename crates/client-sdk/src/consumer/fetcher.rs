@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::fetch::{FetchRequest, FetchResponse};
+use ottla_transport::client::ClientError;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -75,14 +76,12 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
         let fetched = {
             let wait = wait.next(plan.held_bytes, shared.options.wait_max);
             let fetch = fetch(&shared, broker, &mut connection, &mut session, &plan, wait);
-            let mut fetch = pin!(fetch);
+            let (mut fetch, begun) = (pin!(fetch), Instant::now());
             loop {
                 tokio::select! {
                     fetched = &mut fetch => break fetched,
                     () = sleep(shared.options.wait_max + SILENCE_MAX) => {
-                        // Meanwhile the fetcher of a new leader can continue.
-                        shared.refresh_leaders.store(true, Ordering::Relaxed);
-                        shared.wake_supervisor.notify_one();
+                        note_silence(&shared, broker, &plan.targets, begun);
                     }
                 }
             }
@@ -102,6 +101,18 @@ pub(super) async fn run(shared: Arc<Shared>, broker: i32, work: Arc<Notify>) {
             session.reset();
             fail_fetch(&shared, &plan.targets, &error);
         }
+    }
+}
+
+/// Looks for new leaders, whose fetchers can continue while this one waits.
+fn note_silence(shared: &Shared, broker: i32, targets: &[FetchTarget], since: Instant) {
+    shared.refresh_leaders.store(true, Ordering::Relaxed);
+    shared.wake_supervisor.notify_one();
+    if shared.options.client.throttled_until().is_none_or(|until| until + SILENCE_MAX < Instant::now()) {
+        let source = ClientError::Timeout(since.elapsed());
+        let error = Error::Connection { broker: broker.to_string().into(), source };
+        let mut assignment = shared.assignment();
+        targets.iter().for_each(|target| assignment.end_unknown_at(target, &error));
     }
 }
 

@@ -38,6 +38,7 @@ use tokio::task::coop::poll_proceed;
 
 use crate::committed::{self, Committer, OffsetAndEpoch};
 use crate::error::Error;
+use crate::health::Health;
 use crate::offsets::{Position, TopicPartition};
 use crate::statistics::ConsumerStatistics;
 use assignment::{Assignment, NextItem};
@@ -222,6 +223,7 @@ impl Shared {
 
 impl Consumer {
     pub(crate) fn start(options: ConsumerOptions) -> Consumer {
+        options.client.start_monitor();
         let report_after = options.client.call_max();
         let shared = Arc::new(Shared {
             options,
@@ -333,6 +335,12 @@ impl Consumer {
         self.shared.statistics()
     }
 
+    /// Whether brokers respond and all assigned partitions can be read.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.shared.health()
+    }
+
     /// Commits the positions of all partitions for a group without members. Records that were returned count as
     /// processed. To continue there later, look the offsets up with
     /// [`Admin::committed_offsets`](crate::Admin::committed_offsets).
@@ -382,7 +390,7 @@ impl Consumer {
         }
     }
 
-    /// Stops the consumer and waits for its tasks.
+    /// Stops the consumer and waits for its tasks, but not for any broker.
     pub async fn close(mut self) {
         self.stop_tasks().await;
     }

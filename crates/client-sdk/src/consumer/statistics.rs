@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Shared;
+use crate::health::Health;
 use crate::offsets::{self, Position};
 use crate::statistics::ConsumerStatistics;
 
@@ -13,7 +14,13 @@ impl Shared {
     pub(crate) fn statistics(&self) -> ConsumerStatistics {
         self.is_watched.store(true, Ordering::Relaxed);
         self.measure_returned();
-        self.assignment().statistics()
+        self.assignment().statistics(!self.options.client.has_outage())
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        // Only the lookups of ends show that a partition which is not fetched has recovered.
+        self.is_watched.store(true, Ordering::Relaxed);
+        self.options.client.health().and(self.assignment().health())
     }
 
     /// Only the task that returns records calls this, so that it needs no lock, clock or atomic increment.
@@ -46,6 +53,7 @@ async fn find_ends(shared: &Shared) {
         match found {
             Ok(end) => shared.assignment().raise_end(&place, *version, end.offset),
             Err(error) if error.is_misdirected() => {
+                shared.assignment().end_unknown(&place, *version, &error);
                 shared.refresh_leaders.store(true, Ordering::Relaxed);
                 shared.wake_supervisor.notify_one();
             }

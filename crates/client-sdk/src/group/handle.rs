@@ -9,6 +9,7 @@ use ottla_protocol::wire::Str;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::condition::Condition;
 use super::subscription::Subscribed;
 use super::{GroupOptions, GroupProtocol};
 use crate::client::Client;
@@ -16,11 +17,12 @@ use crate::committed::{self, Committer, OffsetAndEpoch};
 use crate::concurrent::Work;
 use crate::consumer::{ConsumerRecord, Hold, Shared as ConsumerShared, not_assigned};
 use crate::error::Error;
+use crate::health::Health;
 use crate::offsets::TopicPartition;
 use crate::retry::Backoff;
 use crate::statistics::ConsumerStatistics;
 
-/// Commits offsets for a member of a group and changes its subscription, from any task. For a
+/// Commits offsets for a member of a group, changes its subscription, and tells its health, from any task. For a
 /// [`ConcurrentConsumer`](crate::ConcurrentConsumer), every commit stops at a partition's first unfinished record.
 #[derive(Clone)]
 pub struct GroupHandle {
@@ -30,6 +32,7 @@ pub struct GroupHandle {
     pub(super) subscribed: watch::Sender<Subscribed>,
     /// The unfinished records of a concurrent consumer.
     pub(super) work: Option<Arc<Work>>,
+    pub(super) condition: Arc<Condition>,
     protocol: GroupProtocol,
 }
 
@@ -48,6 +51,7 @@ impl GroupHandle {
             })),
             subscribed: watch::Sender::new(options.subscribed.clone()),
             work,
+            condition: Arc::new(Condition::new(&options.group)),
             protocol: options.protocol,
         }
     }
@@ -203,6 +207,21 @@ impl GroupHandle {
             Some(work) => work.statistics(&self.consumer),
             None => self.consumer.statistics(),
         }
+    }
+
+    /// Whether the member is in its group, and can read its partitions and commit. It is ready from its first assignment on,
+    /// also without partitions and during later rebalances.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        match self.condition.health() {
+            stopped @ Health::Stopped(_) => stopped,
+            own => self.consumer.health().and(own),
+        }
+    }
+
+    /// Gives the reason why the member is about to be closed, for its health.
+    pub(crate) fn note_stop(&self, cause: &Error) {
+        self.condition.enter(Health::Stopped(cause.to_string()));
     }
 
     /// The member id, once the member has one.

@@ -5,6 +5,7 @@
 //! partitions were revoked immediately, that record would not be committed, and another member would read it again. So they are revoked
 //! when the program requests the next record, or when the handlers of a concurrent consumer have finished.
 
+mod closing;
 mod leader;
 mod reconcile;
 mod start_positions;
@@ -30,9 +31,10 @@ use super::{GroupHandle, calls};
 use crate::connection::Connection;
 use crate::coordinator;
 use crate::error::{Error, code_of};
+use crate::health::Health;
 use crate::heartbeats::{Heartbeats, LEAVE_MAX};
 use crate::offsets::TopicPartition;
-use crate::retry::{Backoff, DENIED_PAUSE, FailureStreak, Retries};
+use crate::retry::{Backoff, DENIED_PAUSE, FailureStreak};
 
 /// How often to check whether a silent broker still is the coordinator, since it may take minutes to answer JoinGroup.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -330,6 +332,7 @@ impl Member {
         let committed = self.with_heartbeats(self.handle.commit_positions(&me, &done)).await;
         let Err(error) = committed else {
             self.has_failed_commit = false;
+            self.handle.condition.commits.clear();
             return;
         };
         tracing::warn!(%error, "cannot commit offsets");
@@ -337,6 +340,7 @@ impl Member {
         self.has_failed_commit =
             error.is_retriable() && error.code() != Some(ErrorCode::UnknownTopicOrPartition);
         if self.has_failed_commit {
+            self.handle.condition.commits.note(&error);
             self.report_if_lasting(&error);
         }
     }
@@ -367,6 +371,7 @@ impl Member {
                 let Some(broker) = known else { continue };
                 let me = self.handle.committer().clone();
                 let said = calls::heartbeat(&self.handle.client, broker, &me).await;
+                self.note_heartbeat(&said);
                 if said.is_err_and(|error| coordinator::is_coordinator_error(&error)) {
                     known = None;
                 }
@@ -378,9 +383,23 @@ impl Member {
         }
     }
 
+    /// Notes for the member's health whether the coordinator has responded.
+    fn note_heartbeat(&self, said: &Result<(), Error>) {
+        let membership = &self.handle.condition.membership;
+        match said {
+            Ok(()) => membership.clear(),
+            Err(error) if coordinator::is_coordinator_error(error) || error.is_retriable() => {
+                membership.note(error)
+            }
+            Err(_refusal) => {}
+        }
+    }
+
     /// Sends heartbeats and commits until the group changes.
     async fn heartbeat_loop(&mut self) -> Result<(), Error> {
         self.failures.reset();
+        self.handle.condition.membership.clear();
+        self.handle.condition.enter(Health::Ready);
         let mut heartbeat_at = Instant::now() + self.options.heartbeat_every;
         let commit_every = self.options.commit_every;
         let mut commit_at = commit_every.map(|pause| Instant::now() + pause);
@@ -459,10 +478,14 @@ impl Member {
             // With the consumer protocol a task sends them.
             Some(true) => return Ok(false),
             Some(false) => Ok(()),
-            None => match self.find_coordinator().await {
-                Ok(broker) => calls::heartbeat(&self.handle.client, broker, &me).await,
-                Err(error) => Err(error),
-            },
+            None => {
+                let said = match self.find_coordinator().await {
+                    Ok(broker) => calls::heartbeat(&self.handle.client, broker, &me).await,
+                    Err(error) => Err(error),
+                };
+                self.note_heartbeat(&said);
+                said
+            }
         };
         match said {
             Ok(()) => {
@@ -496,6 +519,8 @@ impl Member {
         if self.handle.consumer.work() != Some(work) {
             return;
         }
+        let busy = "the program has taken longer than work_max to process a record";
+        self.handle.condition.enter(Health::Failing(busy.to_owned()));
         self.lose_partitions();
         let (client, me) = (&self.handle.client, self.handle.committer().clone());
         let reason = "its program works on a record for too long";
@@ -518,6 +543,10 @@ impl Member {
         if self.heartbeats.take_if(|heartbeats| heartbeats.has_ended()).is_some() {
             // Whatever the error, a member joins without partitions.
             self.lose_partitions();
+        }
+        match error.code() {
+            Some(ErrorCode::RebalanceInProgress) => self.handle.condition.membership.clear(),
+            _ => self.handle.condition.membership.note(&error),
         }
         self.report_if_lasting(&error);
         if coordinator::is_coordinator_error(&error) {
@@ -546,42 +575,6 @@ impl Member {
                 self.handle.consumer.raise(error);
             }
         }
-    }
-
-    async fn end(&mut self) -> Result<(), Error> {
-        if let Some(work) = &self.handle.work {
-            self.with_heartbeats(work.drain(&self.owned, Duration::MAX)).await;
-        }
-        if let Some(listener) = &self.options.listener
-            && !self.owned.is_empty()
-        {
-            self.handle.consumer.pause_all(&self.owned);
-            let revoked = self.with_heartbeats(listener.revoked(&self.handle, &self.owned));
-            if tokio::time::timeout(self.options.rebalance_max, revoked).await.is_err() {
-                tracing::warn!(group = %self.options.group, "left the group before the listener had finished");
-            }
-        }
-        let me = self.handle.committer().clone();
-        let committed = match self.options.commit_every {
-            Some(_) => {
-                let what = format!("committing the offsets of group {}", self.options.group);
-                Retries::new(what, self.handle.client.request_max()).attempt(self.handle.commit()).await
-            }
-            None => Ok(()),
-        };
-        self.handle.remove(|_| true);
-        if let Some(heartbeats) = self.heartbeats.take() {
-            heartbeats.leave().await;
-        } else if self.options.protocol == GroupProtocol::Classic
-            && !me.member.is_empty()
-            && me.instance.is_none()
-        {
-            let left = calls::leave(&self.handle.client, &me, "its consumer is closed", LEAVE_MAX).await;
-            if let Err(error) = left {
-                tracing::debug!(group = %self.options.group, %error, "cannot tell the group that this member leaves");
-            }
-        }
-        committed
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod assignor;
 mod calls;
+mod condition;
 mod handle;
 mod member;
 pub(crate) mod membership;
@@ -23,6 +24,7 @@ use tokio::task::JoinHandle;
 use crate::concurrent::Work;
 use crate::consumer::{Consumer, ConsumerRecord};
 use crate::error::Error;
+use crate::health::Health;
 use crate::statistics::ConsumerStatistics;
 
 /// A member of a consumer group, which reads the partitions that the group assigns to it.
@@ -120,6 +122,12 @@ impl GroupConsumer {
         self.handle.statistics()
     }
 
+    /// See [`GroupHandle::health`].
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.handle.health()
+    }
+
     /// The underlying consumer, for `pause`, `resume`, `seek` and `position` of assigned partitions.
     #[must_use]
     pub fn reader(&self) -> &Consumer {
@@ -129,10 +137,14 @@ impl GroupConsumer {
     /// Leaves the group and stops the member. Commits first, unless automatic commits are turned off: records that were
     /// returned count as processed. A static member does not leave the group, so that it can return to its partitions.
     ///
+    /// This takes at most [`close_max`](crate::ClientOptions::close_max) (5 s). Only while the group is reachable does a
+    /// [`RebalanceListener`] get more time, up to [`GroupOptions::rebalance_max`].
+    ///
     /// # Errors
     /// The error of the last commit, after which the group reads some records again. If the group cannot be reached,
     /// the member stays in it until its session times out.
     pub async fn close(mut self) -> Result<(), Error> {
+        self.handle.condition.enter(Health::closed("consumer"));
         self.stop.notify_one();
         let ended = match self.member.take() {
             Some(member) => member.await.unwrap_or(Err(Error::Closed("consumer"))),
@@ -155,6 +167,7 @@ impl fmt::Debug for GroupConsumer {
 
 impl Drop for GroupConsumer {
     fn drop(&mut self) {
+        self.handle.condition.enter(Health::closed("consumer"));
         if let Some(member) = self.member.take() {
             member.abort();
         }

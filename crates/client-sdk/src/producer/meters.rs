@@ -2,8 +2,9 @@
 //! result that the program has seen.
 
 use super::batch::Batch;
+use crate::error::Error;
 use crate::meter::{LatencyMeter, RateMeter};
-use crate::statistics::ProducerStatistics;
+use crate::statistics::{ProducerStatistics, TransactionStatistics};
 
 #[derive(Default)]
 pub(super) struct Meters {
@@ -15,6 +16,7 @@ pub(super) struct Meters {
     pub request_latency: LatencyMeter,
     pub retries: u64,
     pub buffered_bytes: usize,
+    pub transactions: TransactionStatistics,
 }
 
 impl Meters {
@@ -32,6 +34,15 @@ impl Meters {
         }
     }
 
+    /// Counts a transaction by the result of its commit or abort.
+    pub fn transaction_ended(&mut self, is_commit: bool, result: &Result<(), Error>) {
+        match result {
+            Ok(()) if is_commit => self.transactions.committed += 1,
+            Err(Error::CommitUnknown { .. }) => self.transactions.unknown += 1,
+            _ => self.transactions.aborted += 1,
+        }
+    }
+
     pub fn read(&mut self) -> ProducerStatistics {
         ProducerStatistics {
             records: self.records.read(),
@@ -42,6 +53,7 @@ impl Meters {
             delivery_latency: self.delivery_latency.read(),
             request_latency: self.request_latency.read(),
             buffered_bytes: self.buffered_bytes,
+            transactions: None,
         }
     }
 }

@@ -3,6 +3,7 @@
 mod attempts;
 mod batch;
 mod delivery;
+mod handle;
 mod meters;
 mod options;
 mod queue;
@@ -14,6 +15,7 @@ mod traced;
 mod transactional;
 
 pub use delivery::{Delivery, Receipt};
+pub use handle::ProducerHandle;
 pub use options::{Acks, ProducerOptions, Spread};
 pub use transactional::{Transaction, TransactionalOptions, TransactionalProducer};
 
@@ -27,8 +29,10 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::wire::Str;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use crate::error::Error;
+use crate::health::Health;
 use crate::metadata::Topic;
 use crate::record::Record;
 use crate::statistics::ProducerStatistics;
@@ -83,6 +87,7 @@ impl Producer {
         identity: Option<ProducerIdentity>,
         protocol: Option<Protocol>,
     ) -> Producer {
+        options.client.start_monitor();
         let shared = Arc::new(Shared {
             memory: Semaphore::new(options.buffer_bytes),
             queue: Mutex::new(Queue::new(identity)),
@@ -173,16 +178,33 @@ impl Producer {
     /// A snapshot of rates, retries, latencies and buffered bytes. Taking it resets nothing and waits for no broker.
     #[must_use]
     pub fn statistics(&self) -> ProducerStatistics {
-        self.owner.shared.queue().meters.read()
+        self.handle().statistics()
     }
 
-    /// Sends all pending records, then stops the producer. This closes its clones, too.
+    /// See [`ProducerHandle::health`].
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.handle().health()
+    }
+
+    /// The handle for health and statistics. Unlike a clone, it does not keep the producer open.
+    #[must_use]
+    pub fn handle(&self) -> ProducerHandle {
+        ProducerHandle(self.owner.shared.clone())
+    }
+
+    /// Sends all pending records, then stops the producer. This closes its clones, too. During an outage it takes at most
+    /// [`ProducerOptions::delivery_max`], after which the remaining records fail.
     ///
     /// # Errors
     /// [`Error::Closed`] if a task of the producer has panicked. Errors of records are returned by their [`Delivery`].
     pub async fn close(self) -> Result<(), Error> {
-        self.owner.shared.queue().close();
-        self.flush().await;
+        let shared = &self.owner.shared;
+        shared.queue().close();
+        // Batches expire only between attempts, and one attempt may take `request_max`.
+        if timeout(shared.options.delivery_max, self.flush()).await.is_err() {
+            shared.queue().give_up(shared.options.delivery_max);
+        }
         self.owner.stop.notify_one();
         let supervisor = self.owner.supervisor.lock().expect("no panic under this lock").take();
         if let Some(supervisor) = supervisor {

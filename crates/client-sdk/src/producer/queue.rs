@@ -6,6 +6,7 @@
 //! broker refuses a batch as out of order although no earlier one is outstanding, that batch was never written. Only
 //! then does the partition get a new producer id, so that no record is written twice. A transaction fails instead.
 
+mod stalls;
 mod topic;
 mod transaction;
 
@@ -52,6 +53,8 @@ pub(super) struct Queue {
     /// The current or last transaction; `None` before the first one, and without transactions.
     transaction: Option<TransactionState>,
     closed: bool,
+    /// Set when a transactional producer has been fenced.
+    pub fenced: Option<Error>,
     pub meters: Meters,
 }
 
@@ -83,12 +86,15 @@ struct PartitionQueue {
     /// Grows while attempts fail.
     backoff: Backoff,
     last_error: Option<Error>,
+    /// When a batch was last acknowledged.
+    written_at: Option<Instant>,
 }
 
 /// A batch in flight.
 struct InFlightBatch {
     number: BatchNumber,
     completion: Arc<BatchCompletion>,
+    created: Instant,
     /// The broker that it was sent to.
     to: i32,
 }
@@ -133,6 +139,7 @@ impl Queue {
             identity,
             transaction: None,
             closed: false,
+            fenced: None,
             meters: Meters::default(),
         }
     }
@@ -338,6 +345,7 @@ impl Queue {
         match outcome {
             ProduceOutcome::Written(written) => {
                 slot.is_known = true;
+                slot.written_at = Some(Instant::now());
                 slot.backoff = Backoff::default();
                 Some((batch, Ok(written)))
             }
@@ -487,6 +495,7 @@ impl PartitionQueue {
             retry_at: None,
             backoff: Backoff::default(),
             last_error: None,
+            written_at: None,
         }
     }
 
@@ -582,7 +591,8 @@ impl PartitionQueue {
             batch.stamp = Some(SequenceStamp { identity, sequence: self.next_sequence });
             self.next_sequence = sequence_after(self.next_sequence, batch.records_count);
         }
-        self.in_flight.push(InFlightBatch { number: batch.number, completion: batch.completion.clone(), to });
+        let (number, created) = (batch.number, batch.created);
+        self.in_flight.push(InFlightBatch { number, completion: batch.completion.clone(), created, to });
         batch
     }
 
@@ -649,13 +659,7 @@ impl PartitionQueue {
             expired.extend(self.open.take());
         }
         for batch in &expired {
-            batch.completion.complete(Err(Error::TimedOut {
-                what: format!("sending to {}-{}", self.topic, self.index),
-                after: delivery_max,
-                last: Box::new(self.last_error.clone().unwrap_or_else(|| {
-                    Error::partition(&self.topic, self.index, ErrorCode::LeaderNotAvailable)
-                })),
-            }));
+            batch.completion.complete(Err(self.timed_out(delivery_max)));
         }
         expired
     }

@@ -1,5 +1,6 @@
 //! Keeps a share consumer in its group, and gives each assigned partition to the session with its leader.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::committed::Committer;
 use crate::error::Error;
 use crate::heartbeats::{Heartbeats, Subscription, is_removed};
 use crate::offsets::TopicPartition;
-use crate::retry::{Backoff, FailureStreak};
+use crate::retry::{Backoff, FailureStreak, Retries};
 
 /// Runs until `Shared::stop`, then closes the sessions and leaves the group.
 pub(super) fn run(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
@@ -31,8 +32,17 @@ pub(super) fn run(shared: Arc<Shared>) -> BoxFuture<'static, ()> {
             state.is_closing = true;
             state.wake_leaders();
         }
-        while member.sessions.join_next().await.is_some() {}
-        member.heartbeats.leave().await;
+        let (options, what) = (&shared.options.consumer, "sending the last acknowledgements");
+        let time = Retries::new(what, options.wait_max + options.client.close_max());
+        let closed = time.attempt(async {
+            while member.sessions.join_next().await.is_some() {}
+            Ok(())
+        });
+        if let Err(error) = closed.await {
+            shared.state().fail_unanswered(error);
+        }
+        // Without a response, the member is removed when its session ends.
+        let _elapsed = timeout(time.left(), member.heartbeats.leave()).await;
     })
 }
 
@@ -40,8 +50,9 @@ fn join(shared: &Arc<Shared>) -> Heartbeats {
     let options = &shared.options;
     let me = Committer { member: shared.member.clone(), ..Committer::without_membership(&options.group) };
     let (subscription, shared) = (Subscription::Share { topics: options.topics.clone() }, shared.clone());
+    let (client, membership) = (options.consumer.client.clone(), shared.membership.clone());
     let report = move |error| shared.state().raise(error);
-    Heartbeats::start(options.consumer.client.clone(), subscription, Arc::new(Mutex::new(me)), report)
+    Heartbeats::start(client, subscription, Arc::new(Mutex::new(me)), membership, report)
 }
 
 /// The group would wait for them without a word.
@@ -66,10 +77,12 @@ impl Member {
             match self.heartbeats.assigned().await {
                 Ok(assigned) => {
                     backoff = Backoff::default();
+                    self.shared.has_joined.store(true, Ordering::Relaxed);
                     self.heartbeats.release_all_but(&assigned);
                     self.follow_leaders(&assigned.partitions).await;
                 }
                 Err(error) => {
+                    self.shared.membership.note(&error);
                     if !is_removed(&error) {
                         self.shared.state().raise(error);
                     }

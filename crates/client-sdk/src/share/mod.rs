@@ -14,6 +14,7 @@ pub use record::ShareRecord;
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -25,6 +26,7 @@ use tokio::task::JoinHandle;
 use tokio::task::coop::poll_proceed;
 
 use crate::error::Error;
+use crate::health::{Health, LastFailure};
 use crate::heartbeats::new_member_id;
 use crate::offsets::TopicPartition;
 use crate::statistics::ShareStatistics;
@@ -66,6 +68,9 @@ struct Shared {
     /// Makes the member look up the leaders again.
     misdirected: Notify,
     stop: Notify,
+    has_joined: AtomicBool,
+    /// Failures to join the group or to send heartbeats.
+    membership: Arc<LastFailure>,
 }
 
 impl Shared {
@@ -76,6 +81,7 @@ impl Shared {
 
 impl ShareConsumer {
     fn start(options: ShareOptions) -> ShareConsumer {
+        options.consumer.client.start_monitor();
         let shared = Arc::new(Shared {
             options,
             member: new_member_id(),
@@ -83,6 +89,8 @@ impl ShareConsumer {
             answered: Notify::new(),
             misdirected: Notify::new(),
             stop: Notify::new(),
+            has_joined: AtomicBool::new(false),
+            membership: Arc::default(),
         });
         ShareConsumer { member: tokio::spawn(member::run(shared.clone())), shared }
     }
@@ -153,7 +161,19 @@ impl ShareConsumer {
         self.shared.state().statistics()
     }
 
-    /// Sends the last acknowledgements, releases all other records, and leaves the group.
+    /// Whether brokers respond and the member is in its group.
+    #[must_use]
+    pub fn health(&self) -> Health {
+        let Shared { options, has_joined, membership, .. } = &*self.shared;
+        let phase = match has_joined.load(Ordering::Relaxed) {
+            true => Health::Ready,
+            false => Health::Starting(format!("joining group {}", options.group)),
+        };
+        options.consumer.client.health().and(membership.health()).and(phase)
+    }
+
+    /// Sends the last acknowledgements, releases all other records, and leaves the group. This takes at most
+    /// [`wait_max`](crate::ConsumerOptions::wait_max) for a fetch in progress, and [`close_max`](crate::ClientOptions::close_max).
     ///
     /// # Errors
     /// The same as for [`ShareConsumer::commit`].

@@ -199,6 +199,13 @@ impl State {
         is_locked
     }
 
+    /// Notes that the acknowledgements without a response have failed, if there are any.
+    pub fn fail_unanswered(&mut self, error: Error) {
+        if self.leaders.values().any(|leader| !leader.pending.is_empty() || leader.answered < leader.sent) {
+            self.fail(error);
+        }
+    }
+
     /// Notes that acknowledgements have failed.
     pub fn fail(&mut self, error: Error) {
         self.meters.errors += 1;

@@ -4,6 +4,7 @@ mod admin;
 mod cluster;
 mod concurrent;
 mod consumer_protocol;
+mod health;
 mod partitioners;
 mod positions;
 mod rebalances;

@@ -19,7 +19,7 @@ impl Assignment {
 
     /// The error for a partition that has not advanced towards the high watermark `end` for `call_max`.
     pub fn stall_error(&self, place: &TopicPartition, end: i64, options: &ConsumerOptions) -> Error {
-        let is_well = self.places.get(place).is_some_and(|state| state.error.is_none());
+        let is_well = self.places.get(place).is_some_and(|state| !state.last_failure.is_set());
         let is_held_back = options.isolation == Isolation::Committed && is_well;
         let position = self.position(place).map(|at| at.offset);
         match position.filter(|_| is_held_back && position == self.end(place)) {

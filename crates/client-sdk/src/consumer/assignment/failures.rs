@@ -25,7 +25,7 @@ impl Assignment {
         self.drop_ready(place);
         if let Some(state) = self.places.get_mut(place) {
             state.failed = true;
-            state.error = Some(error.clone());
+            state.last_failure.note(error);
             state.version = version;
         }
     }
@@ -33,13 +33,14 @@ impl Assignment {
     /// Returns the error of a partition that is not read before a seek.
     pub fn check_failure(&self, place: &TopicPartition) -> Result<(), Error> {
         let failed = self.places.get(place).filter(|state| state.failed);
-        failed.and_then(|state| state.error.clone()).map_or(Ok(()), Err)
+        failed.and_then(|state| state.last_failure.error()).map_or(Ok(()), Err)
     }
 
     /// The error for a wait that has ended in vain, with the partition's last error as its cause.
     pub fn timed_out(&self, place: &TopicPartition, what: String, after: Duration) -> Error {
         let silence = || Error::partition(&place.topic, place.partition, ErrorCode::RequestTimedOut);
-        let last = self.places.get(place).and_then(|state| state.error.clone()).unwrap_or_else(silence);
+        let last =
+            self.places.get(place).and_then(|state| state.last_failure.error()).unwrap_or_else(silence);
         Error::TimedOut { what, after, last: Box::new(last) }
     }
 
@@ -102,12 +103,27 @@ impl Assignment {
         };
         self.meters.retries += 1;
         state.retry_at = Some(Instant::now() + pause);
-        state.error = Some(error.clone());
+        state.last_failure.note(&error);
         if state.failures.is_news_after(report_after) {
             if is_refused && !self.retries_denied {
                 self.fail(&target.place, &error);
             }
             self.queue_error(lasting_error(&target.place, report_after, error));
+        }
+    }
+
+    /// Notes that the end of a partition is outdated, because its leader is late or has refused to tell it.
+    pub fn end_unknown(&mut self, place: &TopicPartition, version: u64, error: &Error) {
+        if let Some(state) = self.places.get(place).filter(|state| state.version == version && !state.failed)
+        {
+            state.last_failure.note(error);
+        }
+    }
+
+    /// The same for a fetch that is late, unless another broker has taken over.
+    pub fn end_unknown_at(&mut self, target: &FetchTarget, error: &Error) {
+        if self.places.get(&target.place).is_some_and(|state| !state.has_newer_leader(target)) {
+            self.end_unknown(&target.place, target.version, error);
         }
     }
 
@@ -125,7 +141,7 @@ impl Assignment {
         for (_, state) in self.places.iter_mut().filter(|(place, _)| place.topic.as_str() == topic) {
             if state.leader.is_none() && !state.failed {
                 state.retry_at = Some(Instant::now() + pause);
-                state.error = Some(error.clone());
+                state.last_failure.note(error);
                 self.meters.retries += 1;
                 is_news |= state.failures.is_news_after(limit);
             }

@@ -1,19 +1,34 @@
-//! How far the assigned partitions are from their ends.
+//! How far the assigned partitions are from their ends, and whether they can be read.
 
 use std::collections::BTreeMap;
 
 use super::{Assignment, PartitionState};
 use crate::consumer::ConsumerOptions;
+use crate::health::Health;
 use crate::offsets::TopicPartition;
 use crate::statistics::{ConsumerStatistics, PartitionStatistics};
 
 impl Assignment {
-    pub fn statistics(&mut self) -> ConsumerStatistics {
-        let partitions: BTreeMap<_, _> =
-            self.places.iter().map(|(place, state)| (place.clone(), state.statistics())).collect();
+    pub fn health(&mut self) -> Health {
+        let unknown = self.places.iter().find(|(_, state)| state.fetch_offset.is_none());
+        self.has_started |= unknown.is_none() && !self.awaits_partitions;
+        let start = match unknown.filter(|_| !self.has_started) {
+            Some((place, _)) => Health::Starting(format!("looking up the position of {place}")),
+            None => Health::Ready,
+        };
+        self.places.values().map(PartitionState::health).fold(start, Health::and)
+    }
+
+    /// Unless `is_connected`, all ends count as outdated.
+    pub fn statistics(&mut self, is_connected: bool) -> ConsumerStatistics {
+        let partitions: BTreeMap<_, _> = self
+            .places
+            .iter()
+            .map(|(place, state)| (place.clone(), state.statistics(is_connected)))
+            .collect();
         let lag = partitions.values().try_fold(0u64, |sum, one| Some(sum.saturating_add(one.lag?)));
         ConsumerStatistics {
-            lag: if self.awaits_partitions && partitions.is_empty() { None } else { lag },
+            lag: lag.filter(|_| is_connected && !(self.awaits_partitions && partitions.is_empty())),
             partitions,
             records: self.meters.records.read(),
             bytes: self.meters.bytes.read(),
@@ -39,15 +54,24 @@ impl Assignment {
     pub fn raise_end(&mut self, place: &TopicPartition, version: u64, end: i64) {
         if let Some(state) = self.places.get_mut(place).filter(|state| state.version == version) {
             state.end = state.end.max(Some(end));
+            if !state.failed {
+                state.last_failure.clear();
+            }
         }
     }
 }
 
 impl PartitionState {
-    fn statistics(&self) -> PartitionStatistics {
+    fn health(&self) -> Health {
+        if self.failed { Health::failing(self.last_failure.error()) } else { self.last_failure.health() }
+    }
+
+    fn statistics(&self, is_connected: bool) -> PartitionStatistics {
+        // The end of a failed partition is looked up.
+        let end = self.end.filter(|_| is_connected && (self.failed || !self.last_failure.is_set()));
         let position = self.progress.offset_and_epoch(&self.progress.position).map(|at| at.offset);
         // A follower may report an end that is before the position.
-        let lag = position.zip(self.end).map(|(position, end)| end.max(position).abs_diff(position));
+        let lag = position.zip(end).map(|(position, end)| end.max(position).abs_diff(position));
         PartitionStatistics { position, end: self.end, lag, is_paused: self.paused }
     }
 }

@@ -10,7 +10,7 @@ use super::FetchTarget;
 use super::followers::Source;
 use crate::committed::OffsetAndEpoch;
 use crate::consumer::progress::{Progress, Start};
-use crate::error::Error;
+use crate::health::LastFailure;
 use crate::offsets::Position;
 use crate::retry::FailureStreak;
 
@@ -38,8 +38,8 @@ pub(super) struct PartitionState {
     pub paused: bool,
     /// An error that a retry cannot fix was reported. The partition is not read before a seek.
     pub failed: bool,
-    /// The last error since the last successful fetch.
-    pub error: Option<Error>,
+    /// Set until the leader reports the partition's end again.
+    pub last_failure: LastFailure,
     pub ready_bytes: usize,
     pub retry_at: Option<Instant>,
     /// The end of the readable part, as of the last fetch.
@@ -78,7 +78,7 @@ impl PartitionState {
             version,
             paused: false,
             failed: false,
-            error: None,
+            last_failure: LastFailure::default(),
             ready_bytes: 0,
             retry_at: None,
             end: None,

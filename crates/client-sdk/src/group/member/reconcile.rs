@@ -58,6 +58,7 @@ impl Member {
             handle.client.clone(),
             self.subscription(),
             handle.committer.clone(),
+            handle.condition.membership.clone(),
             move |error| consumer.raise(error),
         )
     }

@@ -68,6 +68,7 @@ impl Member {
         for error in refused.into_values() {
             self.report_missing(Duration::ZERO, error);
         }
+        self.check_topics();
         if fresh.is_empty() {
             return Ok(false);
         }

@@ -78,11 +78,21 @@ impl Member {
                 self.missing_topics.remove(&topic);
             }
         }
+        self.check_topics();
+    }
+
+    /// Lets the member's health recover when all topics that it subscribes to can be read.
+    pub(super) fn check_topics(&self) {
+        let is_missing = |topic| self.counts.get(topic) == Some(&0);
+        if self.unauthorized.is_empty() && !self.options.subscribed.names.iter().any(is_missing) {
+            self.handle.condition.topics.clear();
+        }
     }
 
     /// Reports a topic that cannot be read to the program, once and after that has lasted for `limit`.
     pub(super) fn report_missing(&mut self, limit: Duration, error: Error) {
         let (Error::Topic { topic, .. } | Error::Partition { topic, .. }) = &error else { return };
+        self.handle.condition.topics.note(&error);
         if self.missing_topics.entry(Str::from(topic)).or_default().is_news_after(limit) {
             self.handle.consumer.raise(error);
         }

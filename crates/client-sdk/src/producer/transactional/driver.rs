@@ -88,6 +88,7 @@ impl Driver {
     }
 
     async fn execute(&mut self, command: Command) {
+        let is_commit = !matches!(command, Command::Abort(_));
         let (result, responder) = match command {
             Command::Begin(begun) => {
                 self.begin().await;
@@ -111,6 +112,7 @@ impl Driver {
             Command::CommitWith(offsets, responder) => (self.commit(Some(offsets)).await, responder),
             Command::Abort(responder) => (self.abort().await, responder),
         };
+        self.shared.queue().meters.transaction_ended(is_commit, &result);
         if let Err(unheard) = responder.send(result) {
             report(unheard);
         }
@@ -245,7 +247,7 @@ impl Driver {
             self.settle_at = None;
             let result = match self.state {
                 State::Ready | State::Open { .. } => return Ok(()),
-                State::Fenced => return Err(self.fenced()),
+                State::Fenced => return Err(self.shared.queue().fenced.insert(self.fenced()).clone()),
                 State::Committing => self.calls.end(true).await.map(|()| self.note_ended(true)),
                 State::Aborting => self.calls.end(false).await.map(|()| self.note_ended(false)),
                 State::EpochSpent => self.calls.new_epoch().await.map(|()| self.state = State::Ready),

@@ -14,12 +14,14 @@ use std::fmt;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-use super::{Delivery, Producer};
+use super::{Delivery, Producer, ProducerHandle};
 use crate::committed::{CommittedOffset, Committer};
 use crate::error::Error;
 use crate::group::GroupHandle;
+use crate::health::Health;
 use crate::offsets::TopicPartition;
 use crate::record::Record;
+use crate::retry::Retries;
 use crate::statistics::ProducerStatistics;
 use driver::{Command, Responder};
 
@@ -83,15 +85,31 @@ impl TransactionalProducer {
         self.producer.statistics()
     }
 
+    /// See [`ProducerHandle::health`].
+    #[must_use]
+    pub fn health(&self) -> Health {
+        self.producer.health()
+    }
+
+    /// The handle for health and statistics, which works from any task and during a transaction.
+    #[must_use]
+    pub fn handle(&self) -> ProducerHandle {
+        self.producer.handle()
+    }
+
     /// Waits for the abort of a transaction that was dropped and for a commit that was cancelled, then stops the
-    /// producer.
+    /// producer. This takes at most [`close_max`](crate::ClientOptions::close_max) (5 s).
     ///
     /// # Errors
+    /// [`Error::TimedOut`] if the last transaction has not ended by then, as if the producer had been dropped.
     /// [`Error::Closed`] if a task of the producer has panicked.
     pub async fn close(self) -> Result<(), Error> {
         let TransactionalProducer { producer, commands, mut driver, .. } = self;
         drop(commands);
-        driver.join_next().await.transpose().map_err(|_panicked| Error::Closed("producer"))?;
+        let ended =
+            async { driver.join_next().await.transpose().map_err(|_panicked| Error::Closed("producer")) };
+        let close_max = producer.owner.shared.options.client.close_max();
+        Retries::new("ending the last transaction", close_max).attempt(ended).await?;
         producer.close().await
     }
 
