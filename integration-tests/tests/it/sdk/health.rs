@@ -44,21 +44,25 @@ fn outage(signal: Signal) {
     let broker = Broker::start_with(QUICK_GROUPS);
     run(async {
         let (idle, address) = (client(&broker.bootstrap()).await, broker.bootstrap());
-        let client = Client::options(&address).close_max(Duration::from_secs(1)).connect().await.unwrap();
-        let mut share = queue(&client, "t", 1).await.start().unwrap();
+        let client =
+            Client::options(&address).close_max(Duration::from_secs(1)).connect().await.expect("a client");
+        let mut share = queue(&client, "t", 1).await.start().expect("a share consumer");
         write(&client, "t", [0]).await;
         let member = |how: Rebalancing, group| how.member(&client, group).subscribe(["t"]);
-        let mut classic = member(Rebalancing::Eager, "a").listener(CommitsWhenRevoked).start().unwrap();
+        let mut classic =
+            member(Rebalancing::Eager, "a").listener(CommitsWhenRevoked).start().expect("a member");
         assert!(matches!(classic.health(), Health::Starting(_)));
-        let concurrent = member(Rebalancing::Consumer, "b").concurrent(2).start(async |_| Ok(())).unwrap();
-        let producer = client.producer().delivery_max(Duration::from_secs(2)).start().await.unwrap();
-        let mut transactional = client.producer().transactional("id").start().await.unwrap();
-        classic.recv().await.unwrap();
-        let job = share.recv().await.unwrap();
+        let concurrent =
+            member(Rebalancing::Consumer, "b").concurrent(2).start(async |_| Ok(())).expect("a member");
+        let producer =
+            client.producer().delivery_max(Duration::from_secs(2)).start().await.expect("a producer");
+        let mut transactional = client.producer().transactional("id").start().await.expect("a producer");
+        classic.recv().await.expect("a record");
+        let job = share.recv().await.expect("a job");
         let (members, writer) =
             ([classic.handle().clone(), concurrent.handle().clone()], transactional.handle());
         let transaction = transactional.begin();
-        transaction.send(Record::to("t")).await.unwrap().await.unwrap();
+        transaction.send(Record::to("t")).await.expect("queued").await.expect("written");
         let states = || {
             let others = [idle.health(), share.health(), producer.health(), writer.health()];
             members.iter().map(GroupHandle::health).chain(others).collect::<Vec<_>>()
@@ -77,8 +81,8 @@ fn outage(signal: Signal) {
             async { tokio::join!(classic.close(), concurrent.close(), share.close(), transactional.close()) };
         let (classic, concurrent, share, transactional) = soon(closed).await;
         assert!([classic, concurrent, share, transactional].iter().all(Result::is_err));
-        soon(producer.close()).await.unwrap();
-        assert!(matches!(delivery.unwrap().await, Err(Error::TimedOut { .. })));
+        soon(producer.close()).await.expect("closed");
+        assert!(matches!(delivery.expect("queued").await, Err(Error::TimedOut { .. })));
         assert!(matches!([members[1].health(), writer.health()], [Health::Stopped(_), Health::Stopped(_)]));
     });
 }
@@ -177,4 +181,24 @@ fn statistics_and_the_reasons_of_a_stop_are_serialized() {
         until(async || json!(failing.health())["state"] == "stopped").await;
         assert!(json!(failing.health())["reason"].as_str().unwrap().contains("no database"));
     });
+}
+
+#[tokio::test]
+async fn an_outage_is_logged_once_although_nobody_asks_for_the_health() {
+    let broker = Broker::start_default();
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let lines = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
+    // With only one subscriber, tracing turns a log line off for good if another test's thread reaches it first.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let _logging = tracing::subscriber::set_default(lines.finish());
+    let count = |text| std::fs::read_to_string(log.path()).unwrap().matches(text).count();
+    let client = client(&broker.bootstrap()).await;
+    create(&client, "t", 1).await;
+    let consumer = client.consumer().start().unwrap();
+    consumer.assign_topic("t", Position::End).await.unwrap();
+    broker.signal(Signal::STOP);
+    soon(until(async || count("the cluster is unreachable") > 0)).await;
+    broker.signal(Signal::CONT);
+    soon(until(async || count("a broker responds again") > 0)).await;
+    assert_eq!(count("the cluster is unreachable"), 1);
 }

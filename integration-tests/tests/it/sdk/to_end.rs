@@ -9,8 +9,8 @@ use ottla_integration_tests::sdk::{client, run, take};
 use super::consumer_protocol::{create, write};
 
 async fn from_beginning(client: &Client) -> Consumer {
-    let consumer = client.consumer().start().unwrap();
-    consumer.assign_topic("t", Position::Beginning).await.unwrap();
+    let consumer = client.consumer().start().expect("a consumer");
+    consumer.assign_topic("t", Position::Beginning).await.expect("assigned");
     consumer
 }
 

@@ -73,8 +73,10 @@ fn a_refused_request_for_a_token_is_tried_again() {
 #[test]
 fn what_is_dropped_makes_room_for_other_partitions() {
     let options = ConsumerOptions::new(Client::options("nowhere:1").unconnected()).prefetch_bytes(1);
-    let ways: [fn(&mut Assignment, &TopicPartition); 2] =
-        [|assignment, _| assignment.remove(|_| true), Assignment::fail];
+    let ways: [fn(&mut Assignment, &TopicPartition); 2] = [
+        |assignment, _| assignment.remove(|_| true),
+        |assignment, place| assignment.fail(place, &Error::Closed("consumer")),
+    ];
     for drop_all in ways {
         let (mut assignment, asked) = asking(Duration::MAX, &options);
         let (_, fetcher) = assignment.add_fetchers().remove(0);
