@@ -1,6 +1,7 @@
 //! `ottla dump`: parses the arguments; the dump crate does the work.
 
 pub mod options;
+mod tls;
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
@@ -8,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow};
-use ottla_dump::file::{self, FileKind, FileOptions, FrameWriter};
+use ottla_admin::omissions;
+use ottla_dump::file::{self, FileKind, FileOptions, FrameWriter, Journaled};
 use ottla_dump::filter::{ErrorFilter, Filter};
 use ottla_dump::hex;
 use ottla_dump::hex_input::HexInput;
@@ -47,11 +49,14 @@ pub fn run(command: DumpCommand, settings: &Settings, color: Color) -> Result<Ex
 
 fn printer(show: &ShowArgs, (output, color): (OutputFormat, Color)) -> Printer {
     let format = match output {
-        OutputFormat::Text => Format::Text { hex: show.hex },
+        OutputFormat::Text if show.fields || show.hex => Format::Text { hex: show.hex },
+        OutputFormat::Text => Format::Brief,
         OutputFormat::Json => Format::Json,
     };
     let out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout());
-    Printer::new(format, Box::new(out)).with_colors(color.is_wanted(&io::stdout()))
+    Printer::new(format, Box::new(out))
+        .with_colors(color.is_wanted(&io::stdout()))
+        .with_omissions(|text| omissions::report(text))
 }
 
 /// A printer that also shows how much of the files has been read.
@@ -80,6 +85,8 @@ fn filter(args: FilterArgs) -> Result<Filter> {
         apis: args.api.iter().map(api).collect::<Result<_>>()?,
         client_ids: args.client_id.into_iter().collect(),
         topics: args.topic.into_iter().collect(),
+        topic_ids: args.topic_id.into_iter().collect(),
+        groups: args.group.into_iter().collect(),
         connections: args.connection.into_iter().collect(),
         errors,
     })
@@ -87,6 +94,7 @@ fn filter(args: FilterArgs) -> Result<Filter> {
 
 fn proxy(args: ProxyArgs, settings: &Settings, how: (OutputFormat, Color)) -> Result<ExitCode> {
     let printer = printer(&args.show, how);
+    let (tls, lends_certificate) = tls::of_proxy(&args, settings)?;
     let sessions = Sessions::new(filter(args.filter)?, args.show.show_secrets);
     let recording = match &args.record {
         None => None,
@@ -106,10 +114,21 @@ fn proxy(args: ProxyArgs, settings: &Settings, how: (OutputFormat, Color)) -> Re
     let listen = without_protocol(&listen).to_owned();
     let upstream =
         upstream.map_or_else(|| settings.first_address(), |it| Ok(without_protocol(&it).to_owned()))?;
-    let options = ProxyOptions { listen: listen.clone(), upstream: upstream.clone(), advertised_host };
+    let options = ProxyOptions {
+        listen: listen.clone(),
+        upstream: upstream.clone(),
+        advertised_host,
+        tls,
+        timeout: settings.timeout,
+    };
     let (proxy, events) = runtime
         .block_on(Proxy::bind(options, stop))
         .with_context(|| format!("cannot listen on {listen}; specify another address with --listen"))?;
+    anyhow::ensure!(
+        !lends_certificate || proxy.local_addr()?.ip().to_canonical().is_loopback(),
+        "--listen {listen}: anybody who reaches this address would be authenticated with the proxy's client certificate; listen on \
+         127.0.0.1, or require certificates of clients with --listen-ca FILE"
+    );
     // If standard error is closed, nobody needs the message.
     drop(writeln!(io::stderr(), "ottla: {} forwards to {upstream}", proxy.local_addr()?));
     let shown = std::thread::Builder::new()
@@ -134,7 +153,6 @@ async fn stop_on_signals(stop: CancellationToken) -> io::Result<()> {
 }
 
 fn files(args: FileArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
-    let mut printer = printer_of_files(&args.show, how, &args.files);
     let kind = match &args.kind {
         None => None,
         Some(name) => {
@@ -143,10 +161,11 @@ fn files(args: FileArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
         }
     };
     let filter = filter(args.filter)?;
-    let options = FileOptions { kind, show_secrets: args.show.show_secrets, filter };
+    let (journaled, files, notices) = Journaled::read(&args.files);
+    let mut printer = printer_of_files(&args.show, how, &files);
+    let options = FileOptions { kind, show_secrets: args.show.show_secrets, filter, journaled };
     let (mut is_whole, mut failures) = (true, Failures::default());
-    let notices = file::journal_notices(&args.files);
-    for path in &args.files {
+    for path in &files {
         match file::show(path, &options, &mut printer).map_err(anyhow::Error::from) {
             Ok(is_fine) => is_whole &= is_fine,
             Err(error) if is_broken_pipe(&error) => return Err(error),
@@ -156,7 +175,7 @@ fn files(args: FileArgs, how: (OutputFormat, Color)) -> Result<ExitCode> {
     printer.flush()?;
     // This ends the line of the progress.
     drop(printer);
-    notices.iter().for_each(|notice| ottla_admin::omissions::report(notice.to_string()));
+    notices.iter().for_each(|notice| omissions::report(notice.to_string()));
     failures.end()?;
     Ok(exit_code(is_whole))
 }

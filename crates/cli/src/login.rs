@@ -135,18 +135,23 @@ impl Encryption {
         let key = self.key_file.as_ref().unwrap_or(certificate).as_path();
         let password = match &self.key_password {
             Some(password) => password.clone(),
-            None if is_locked(key) => {
-                ask(&format!("password for {}: ", key.display())).with_context(|| {
-                    format!("{}: use --key-password-file FILE, or set OTTLA_KEY_PASSWORD", key.display())
-                })?
-            }
-            None => String::new(),
+            None => ask_if_locked(key, "use --key-password-file FILE, or set OTTLA_KEY_PASSWORD")?
+                .unwrap_or_default(),
         };
         Ok(match &self.key_file {
             Some(key) => tls.certificate_with_password(certificate, key, &password),
             None => tls.key_store(certificate, &password),
         })
     }
+}
+
+/// Asks for the password of a private key, if it has one.
+///
+/// # Errors
+/// When there is no terminal to ask on; the error has the `advice`.
+pub fn ask_if_locked(key: &Path, advice: &str) -> Result<Option<String>> {
+    let password = is_locked(key).then(|| ask(&format!("password for {}: ", key.display())));
+    password.transpose().with_context(|| format!("{}: {advice}", key.display()))
 }
 
 /// Whether this is PKCS12 or JKS that needs a password, or PEM with an encrypted key. Pipes are not checked, since they

@@ -10,6 +10,7 @@ use clap::ValueEnum;
 use ottla_admin::units;
 use ottla_client_sdk::{Client, ClientOptions, OAuthLogin, SaslLogin, Tls};
 use ottla_protocol::settings::{properties, typed};
+use ottla_transport::tls::TlsOptions;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::unreadable;
@@ -558,6 +559,18 @@ impl Settings {
     /// Invalid addresses or settings of Kafka's.
     pub fn first_address(&self) -> Result<String> {
         Ok(self.addresses()?[0].clone())
+    }
+
+    /// The TLS settings of the client, without asking for the password of any user.
+    ///
+    /// # Errors
+    /// Invalid settings of Kafka's; a key's missing password without a terminal to ask on.
+    pub fn tls(&self) -> Result<Option<TlsOptions>> {
+        // It stands in for credentials that the file leaves out, and is never sent.
+        let nobody =
+            Login { user: String::new(), mechanism: Mechanism::Plain, password: Some(String::new()) };
+        let settings = Settings { login: Some(nobody), tokens: None, ..self.clone() };
+        settings.client().map(ottla_client_sdk::internals::tls_options)
     }
 
     fn addresses(&self) -> Result<Vec<String>> {

@@ -91,6 +91,13 @@ fn exit_codes_tell_damage_from_misuse() {
         (vec!["dump", "pcap", "Cargo.toml"], "", "Cargo.toml: neither pcap nor pcapng: `tcpdump -w FILE`"),
         (vec!["dump", "proxy", "--record", "/nowhere/a"], "", "--record /nowhere/a: specify a writable file"),
         (vec!["dump", "proxy", "--listen", "127.0.0.1:99999"], "", "cannot listen on 127.0.0.1:99999"),
+        (vec!["dump", "proxy", "--ca", "/nowhere/ca"], "", "TLS: cannot read /nowhere/ca"),
+        (
+            vec!["dump", "proxy", "--listen-certificate", "Cargo.toml"],
+            "",
+            "Cargo.toml: there is no private key",
+        ),
+        (vec!["dump", "proxy", "--listen-ca", "Cargo.toml"], "", "--listen-ca requires --listen-certificate"),
         (vec!["health", "--bootstrap", "localhost"], "", "\"localhost\" is not an address: give host:port"),
         (vec!["health", "--bootstrap", "PLAINTEXT://b"], "", "\"b\" is not an address: give host:port"),
         (vec!["health", "--command-config", "/nowhere/c"], "", "/nowhere/c: specify a file that exists"),
@@ -113,6 +120,9 @@ fn files_are_shown_and_filtered() {
     let args = ["dump", "file", &session, "--output", "json"];
     let all = text(&run(&args, "").stdout);
     assert_eq!(all.lines().count(), 116);
+    let lines = |more: &[&str]| text(&run(&[&args[..3], more].concat(), "").stdout).lines().count();
+    assert_eq!(lines(&[]), 1 + all.matches(r#""direction":"request""#).count());
+    assert!(lines(&["--fields"]) > 1000);
     let some = text(&run(&[&args[..], &["--api", "metadata", "--api", "1"]].concat(), "").stdout);
     let keys: std::collections::BTreeSet<_> = some
         .lines()

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ottla_protocol::generated::alter_copies::{AlterCopiesRequest, AlterCopiesResponse, WantedNote};
 use ottla_protocol::wire::{Message, Str};
+use ottla_transport::tls::TlsOptions;
 
 pub use crate::admin::explain_broker::{
     BrokerHealth, explain_copies, explain_health, explain_history, explain_usage, pending_topics, pinned,
@@ -55,6 +56,12 @@ pub fn time_limits(client: &Client) -> TimeLimits {
         request_max: client.request_max(),
         unknown_topic_max: client.unknown_topic_max(),
     }
+}
+
+/// The TLS settings that a client with these options would use.
+#[must_use]
+pub fn tls_options(options: crate::ClientOptions) -> Option<TlsOptions> {
+    options.tls.map(|tls| tls.options)
 }
 
 /// The user's name, if the client logs in with a password.

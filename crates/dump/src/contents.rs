@@ -8,9 +8,9 @@ use ottla_protocol::schema::{self, Kind, Schema};
 
 use crate::batch::{Header, Record};
 use crate::failure::{Failure, Reason};
-use crate::filter::TopicNames;
 use crate::inner::{Budget, decode_known, metadata_record};
 use crate::mask::mask;
+use crate::subjects::TopicNames;
 use crate::tree::{Decoded, Message, Node, Value, find};
 
 /// The meaning of a partition's records.
@@ -29,6 +29,8 @@ pub enum Contents {
     Metadata,
     /// A snapshot of the metadata.
     Snapshot,
+    /// Any of these: the file is too damaged to tell, and is not in its log directory.
+    Unknown,
 }
 
 /// The decoded contents of a record, by field (`key` or `value`).
@@ -99,7 +101,7 @@ impl Contents {
 
     /// Whether the records can contain secrets.
     pub(crate) const fn may_hold_secrets(self) -> bool {
-        matches!(self, Self::Metadata | Self::Snapshot)
+        matches!(self, Self::Metadata | Self::Snapshot | Self::Unknown)
     }
 
     /// Decodes a record.
@@ -110,7 +112,7 @@ impl Contents {
             inside.control(record, &mut budget);
         } else {
             match self {
-                Self::Data => {}
+                Self::Data | Self::Unknown => {}
                 Self::Offsets | Self::Transactions | Self::ShareState => {
                     inside.coordinator(self, record, &mut budget)
                 }

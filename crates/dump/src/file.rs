@@ -3,6 +3,8 @@
 
 mod indexes;
 mod journal;
+mod journaled;
+mod overlay;
 mod producers;
 mod recording;
 mod segment;
@@ -16,9 +18,11 @@ use crate::filter::Filter;
 use crate::printer::Printer;
 
 pub use crate::contents::Contents;
-pub use journal::{JournalNotice, journal_notices};
+pub use journaled::{JournalNotice, Journaled};
 pub use recording::{FrameWriter, Recording};
 pub use segment::RecordRow;
+
+use segment::SegmentFile;
 
 /// The type of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +85,7 @@ fn advice(error: &io::Error) -> &'static str {
 }
 
 /// How files are shown.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct FileOptions {
     /// The type of the file, if its name does not tell.
     pub kind: Option<FileKind>,
@@ -89,6 +93,8 @@ pub struct FileOptions {
     pub show_secrets: bool,
     /// Which frames of a recording are shown.
     pub filter: Filter,
+    /// The records that segments may lack.
+    pub journaled: Journaled,
 }
 
 impl FileKind {
@@ -171,13 +177,14 @@ fn base_offset(path: &Path) -> i64 {
 /// When the file cannot be read, or its type is unknown. Damaged data is shown, and is not an error.
 pub fn show(path: &Path, options: &FileOptions, printer: &mut Printer) -> Result<bool, FileError> {
     let unreadable = |source| FileError::Io { path: path.to_owned(), source };
-    if std::fs::metadata(path).map_err(unreadable)?.is_dir() {
+    let file = SegmentFile { overlay: options.journaled.of(path), ..SegmentFile::whole(path) };
+    if file.overlay.is_none() && std::fs::metadata(path).map_err(unreadable)?.is_dir() {
         return Err(unreadable(io::ErrorKind::IsADirectory.into()));
     }
-    let kind = options.kind.or_else(|| FileKind::of(path));
+    let kind = kind_of(file, options).map_err(unreadable)?;
     let kind = kind.ok_or_else(|| FileError::UnknownKind { path: path.to_owned() })?;
     let shown = printer.title(&format!("# {}", path.display())).and_then(|()| match kind {
-        FileKind::Segment(contents) => segment::show(path, contents, options.show_secrets, printer),
+        FileKind::Segment(contents) => segment::show(file, None, contents, options.show_secrets, printer),
         FileKind::OffsetIndex => indexes::offsets(path, printer),
         FileKind::TimeIndex => indexes::times(path, printer),
         FileKind::TransactionIndex => indexes::transactions(path, printer),
@@ -192,6 +199,30 @@ pub fn show(path: &Path, options: &FileOptions, printer: &mut Printer) -> Result
         FileKind::TieredTopic => tiered::topic(path, options.show_secrets, printer),
     });
     shown.map_err(unreadable)
+}
+
+/// The type of a file. The metadata log is recognized by its records, since it has secrets under any name.
+fn kind_of(file: SegmentFile<'_>, options: &FileOptions) -> io::Result<Option<FileKind>> {
+    let named = options.kind.or_else(|| FileKind::of(file.path));
+    let is_masked = matches!(named, Some(FileKind::Segment(contents)) if contents.may_hold_secrets());
+    // A pipe can be read only once.
+    if options.kind.is_some() && (is_masked || options.show_secrets) || !file.path.is_file() {
+        return Ok(named);
+    }
+    Ok(match (segment::recognize(file)?, named) {
+        (contents @ (Contents::Metadata | Contents::Snapshot), _) => Some(FileKind::Segment(contents)),
+        (Contents::Unknown, Some(FileKind::Segment(_)))
+            if !is_masked && options.kind.is_none() && !is_in_partition(file.path) =>
+        {
+            Some(FileKind::Segment(Contents::Unknown))
+        }
+        (_, named) => named,
+    })
+}
+
+/// Whether the file is in the directory of a partition, within a log directory.
+fn is_in_partition(path: &Path) -> bool {
+    path.with_file_name("partition.metadata").exists() && path.with_file_name("../meta.properties").exists()
 }
 
 /// Reads a small file completely.

@@ -119,6 +119,11 @@ pub(crate) fn request_api(frame: &[u8]) -> Option<Api> {
     Some(Api { key: i16::from_be_bytes([a, b]), version: i16::from_be_bytes([c, d]) })
 }
 
+/// Whether these bytes begin with the header of a TLS record. No frame does, since its length would be above 300 MB.
+pub(crate) fn is_tls_record(bytes: &[u8]) -> bool {
+    matches!(bytes, [0x14..=0x17, 3, 0..=4, 0..=0x48, ..])
+}
+
 /// Decodes the request from `at` to the end of `frame`.
 pub(crate) fn decode_request(frame: &Bytes, at: usize, budget: &mut Budget) -> DecodedFrame {
     let api = request_api(&frame[at..]);

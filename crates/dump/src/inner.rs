@@ -36,8 +36,7 @@ pub(crate) fn expand(
     let mut first = None;
     for node in nodes {
         let found = expand_one(node, frame, may_be_cut, budget);
-        let name = node.label.to_string();
-        first = first.or(found.map(|failure| failure.inside(name)));
+        first = first.or(found.map(|failure| failure.inside(node.label.to_string())));
     }
     first
 }

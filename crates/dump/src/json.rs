@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ottla_protocol::text::escaped;
 
 use crate::batch::{Batch, Batches, Record};
+use crate::closing::Closing;
 use crate::contents::{Contents, transaction_state};
 use crate::file::RecordRow;
 use crate::frame::Frame;
@@ -39,6 +40,13 @@ impl<'a> ObjectWriter<'a> {
         text(self.key(name)?, value)
     }
 
+    fn nullable(&mut self, name: &str, value: Option<&str>) -> io::Result<()> {
+        match value {
+            Some(value) => self.text(name, value),
+            None => self.key(name)?.write_all(b"null"),
+        }
+    }
+
     fn int(&mut self, name: &str, value: i64) -> io::Result<()> {
         write!(self.key(name)?, "{value}")
     }
@@ -53,6 +61,10 @@ impl<'a> ObjectWriter<'a> {
 }
 
 fn text(out: &mut dyn Write, value: &str) -> io::Result<()> {
+    // Most texts are names of fields, which need no escapes.
+    if value.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
+        return write!(out, "\"{value}\"");
+    }
     out.write_all(escaped(&serde_json::to_string(value)?).as_bytes())
 }
 
@@ -114,10 +126,7 @@ pub(crate) fn frame(out: &mut dyn Write, frame: &Frame) -> io::Result<()> {
     if let Some(id) = frame.correlation_id {
         members.int("correlation_id", id.into())?;
     }
-    match &frame.client_id {
-        Some(id) => members.text("client_id", id)?,
-        None => write!(members.key("client_id")?, "null")?,
-    }
+    members.nullable("client_id", frame.client_id.as_deref())?;
     members.int("bytes", frame.bytes.len() as i64)?;
     if let Some(latency_us) = frame.latency_us {
         members.int("latency_us", latency_us as i64)?;
@@ -153,6 +162,7 @@ fn object(out: &mut dyn Write, nodes: &[Node]) -> io::Result<()> {
     for node in nodes {
         let out = match node.label {
             Label::Tag(tag) => members.key(&format!("tag {tag}"))?,
+            Label::Field(field) => members.key(field.name)?,
             label => members.key(&label.to_string())?,
         };
         value(out, node)?;
@@ -306,6 +316,29 @@ pub(crate) fn unreadable(out: &mut dyn Write, connection: u64, direction: &str, 
     members.text("direction", direction)?;
     members.int("connection", connection as i64)?;
     members.text("error", why)?;
+    members.close()?;
+    out.write_all(b"\n")
+}
+
+/// Writes the end of a connection.
+pub(crate) fn closing(
+    out: &mut dyn Write,
+    connection: u64,
+    client_id: Option<&str>,
+    closing: &Closing,
+    unanswered: usize,
+) -> io::Result<()> {
+    let mut members = ObjectWriter::open(out)?;
+    members.text("direction", "closed")?;
+    members.int("connection", connection as i64)?;
+    members.int("time_us", closing.time_us)?;
+    members.nullable("client_id", client_id)?;
+    members.text("by", closing.by.name())?;
+    members.bool("reset", closing.is_reset)?;
+    members.int("unanswered", unanswered as i64)?;
+    if let Some(error) = &closing.error {
+        members.text("error", error)?;
+    }
     members.close()?;
     out.write_all(b"\n")
 }

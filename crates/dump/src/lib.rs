@@ -11,10 +11,14 @@
 //!    requests.
 //! 2. `walk` goes through the schema table, never the generated code, and reports each element to a `Visitor`.
 //! 3. `inner::expand` decodes bytes fields with contents of their own, `mask` removes secrets, and `Printer` writes text or JSON.
+//! 4. `Subjects` has the topics and groups of the frame, for the `Filter` and for the `Exchange`, which is the line of a request and its
+//!    response.
 
 pub mod batch;
+pub mod closing;
 mod contents;
 mod cursor;
+mod exchange;
 pub mod failure;
 pub mod file;
 pub mod filter;
@@ -30,6 +34,7 @@ pub mod printer;
 pub mod proxy;
 pub mod session;
 mod style;
+mod subjects;
 mod text;
 pub mod tree;
 pub mod walk;

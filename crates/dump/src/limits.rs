@@ -20,6 +20,10 @@ pub const OPEN_REQUESTS_MAX: usize = 100_000;
 pub const CONNECTIONS_MAX: usize = 20_000;
 /// Maximum number of topic ids whose names are stored.
 pub const TOPIC_NAMES_MAX: usize = 200_000;
+/// Maximum number of partitions of a fetch session that are stored.
+pub const SESSION_PARTITIONS_MAX: usize = 100_000;
+/// Maximum number of distinct reasons that are reported for frames to which a filter cannot be applied.
+pub const DOUBTS_MAX: usize = 20;
 /// Maximum size of segments received out of order, per direction of a captured connection. Beyond that, the missing
 /// bytes are skipped.
 pub const EARLY_BYTES_MAX: usize = 4 << 20;
@@ -39,6 +43,5 @@ pub const PROXY_ROUTES_MAX: usize = 1_000;
 pub const PROXY_QUEUE_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of these frames.
 pub const PROXY_QUEUE_FRAMES_MAX: usize = 65_536;
-
-/// Segments of a partition's directory that are compared with the journal: the newest ones.
-pub const JOURNALED_SEGMENTS_MAX: usize = 64;
+/// Maximum size of the records that are read from one journal. A broker keeps its journal well below that.
+pub const JOURNALED_BYTES_MAX: u64 = 1 << 30;

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::io::{self, Read};
 use std::net::SocketAddr;
 
+use crate::closing::{Closing, Party};
 use crate::frame::Direction;
 use crate::limits::CONNECTIONS_MAX;
 use crate::printer::Printer;
@@ -21,6 +22,10 @@ use stream::{Reassembler, StreamItem};
 /// Size of the header before each packet in a pcap file; in pcapng it is a bit more.
 const PACKET_HEAD_BYTES: usize = 16;
 
+const ENCRYPTED: &str = "the capture has connections that are encrypted with TLS, which cannot be decoded; let the clients connect through \
+    `ottla dump proxy`, or exclude other protocols with --port";
+const NO_FRAMES: &str = "the captured connections have no complete Kafka frame; they may be encrypted, use another protocol, or be cut short by the snapshot length";
+
 /// Shows the sessions of a capture.
 pub struct StreamFollower<'a> {
     sessions: Sessions,
@@ -32,12 +37,19 @@ pub struct StreamFollower<'a> {
     is_whole: bool,
     /// Whether connections had to be left out.
     is_full: bool,
+    /// Whether any connection has carried data.
+    has_payload: bool,
+    /// Whether any connection has had a frame, or a reason why it has none.
+    has_items: bool,
 }
 
 struct Connection {
     number: u64,
     requests: Reassembler,
     responses: Reassembler,
+    is_encrypted: bool,
+    /// The first FIN or RST.
+    closing: Option<Closing>,
 }
 
 impl<'a> StreamFollower<'a> {
@@ -51,6 +63,8 @@ impl<'a> StreamFollower<'a> {
             last_number: 0,
             is_whole: true,
             is_full: false,
+            has_payload: false,
+            has_items: false,
         }
     }
 
@@ -65,11 +79,19 @@ impl<'a> StreamFollower<'a> {
             if let Some(segment) = segment(packet.link, &packet.bytes) {
                 self.segment(&segment, packet.time_us)?;
             }
+            // The next packet of a live capture may take long.
+            if capture.is_drained() {
+                self.printer.flush()?;
+            }
         }
         let mut left: Vec<_> = self.connections.drain().map(|(_, connection)| connection).collect();
         left.sort_by_key(|connection| connection.number);
         for mut connection in left {
             self.finish(&mut connection)?;
+        }
+        if self.has_payload && !self.has_items {
+            self.printer.omission(NO_FRAMES);
+            return Ok(false);
         }
         Ok(self.is_whole)
     }
@@ -106,12 +128,20 @@ impl<'a> StreamFollower<'a> {
         }
         let mut connection = self.connections.remove(&key).unwrap_or_else(|| {
             self.last_number += 1;
+            self.sessions.open(self.last_number, key.0, key.1.to_string());
             Connection {
                 number: self.last_number,
                 requests: Reassembler::default(),
                 responses: Reassembler::default(),
+                is_encrypted: false,
+                closing: None,
             }
         });
+        self.has_payload |= !segment.payload.is_empty();
+        if segment.is_fin || segment.is_rst {
+            let by = if is_request { Party::Client } else { Party::Broker };
+            connection.closing.get_or_insert(Closing { by, is_reset: segment.is_rst, error: None, time_us });
+        }
         let stream = if is_request { &mut connection.requests } else { &mut connection.responses };
         stream.take(segment, time_us);
         self.drain(&mut connection)?;
@@ -140,28 +170,40 @@ impl<'a> StreamFollower<'a> {
         while connection.requests.give_up() | connection.responses.give_up() {
             self.drain(connection)?;
         }
-        self.sessions.close(connection.number);
-        Ok(())
+        // Without ports, the capture may have connections of any protocol.
+        let is_relevant =
+            !self.ports.is_empty() || connection.requests.has_frames() || connection.is_encrypted;
+        let closing = connection.closing.as_ref().filter(|_| is_relevant);
+        self.sessions.close(connection.number, closing, self.printer)
     }
 
     fn drain(&mut self, connection: &mut Connection) -> io::Result<()> {
-        let Connection { number, requests, responses } = connection;
+        let Connection { number, requests, responses, is_encrypted, .. } = connection;
         for (direction, stream) in [(Direction::Request, requests), (Direction::Response, responses)] {
             let is_plausible = |bytes: &[u8]| self.sessions.is_plausible(direction, *number, bytes);
             // What is plausible depends on the previous frames, so they are processed one at a time.
             let mut next = stream.next_item(is_plausible);
             while let Some(piece) = next {
+                self.has_items = true;
                 match piece {
                     StreamItem::Frame(bytes, time_us) => {
                         let raw = RawFrame { direction, connection: *number, time_us: Some(time_us), bytes };
-                        if let Some(frame) = self.sessions.decode(raw) {
-                            self.is_whole &= frame.failure.is_none();
-                            self.printer.frame(&frame)?;
-                        }
+                        self.is_whole &= self.sessions.show(raw, self.printer)?;
                     }
                     StreamItem::Unreadable(why) => {
-                        self.is_whole = false;
-                        self.printer.unreadable(*number, direction, &why)?;
+                        self.is_whole &= !self.sessions.unreadable(*number, direction, &why, self.printer)?;
+                    }
+                    StreamItem::Encrypted if std::mem::replace(is_encrypted, true) => {}
+                    StreamItem::Encrypted => {
+                        if self.sessions.unreadable(
+                            *number,
+                            direction,
+                            "they are encrypted with TLS",
+                            self.printer,
+                        )? {
+                            self.is_whole = false;
+                            self.printer.omission(ENCRYPTED);
+                        }
                     }
                 }
                 next = stream.next_item(|bytes| self.sessions.is_plausible(direction, *number, bytes));

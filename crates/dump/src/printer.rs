@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 
 use crate::batch::Batch;
+use crate::closing::Closing;
+use crate::exchange::Exchange;
 use crate::file::RecordRow;
 use crate::frame::{Direction, Frame};
 use crate::json;
@@ -13,7 +15,9 @@ use crate::tree::Node;
 /// Output formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// For people, optionally with the bytes of each field in hex.
+    /// For people: a request and its response in one line, and anything else field by field.
+    Brief,
+    /// For people: field by field, optionally with the bytes in hex.
     Text {
         /// Whether to show the bytes.
         hex: bool,
@@ -28,13 +32,20 @@ pub struct Printer {
     colors: Colors,
     out: Box<dyn Write + Send>,
     progress: Box<dyn FnMut(u64) + Send>,
+    omissions: Box<dyn FnMut(&str) + Send>,
 }
 
 impl Printer {
     /// Writes to `out`, which should be buffered.
     #[must_use]
     pub fn new(format: Format, out: Box<dyn Write + Send>) -> Self {
-        Self { format, colors: Colors::default(), out, progress: Box::new(|_bytes| {}) }
+        Self {
+            format,
+            colors: Colors::default(),
+            out,
+            progress: Box::new(|_bytes| {}),
+            omissions: Box::new(|_text| {}),
+        }
     }
 
     /// Turns colours on or off.
@@ -49,14 +60,47 @@ impl Printer {
         Self { progress: Box::new(progress), ..self }
     }
 
+    /// Sets a callback that is told what the output lacks, and why. It may be told the same several times.
+    #[must_use]
+    pub fn with_omissions(self, omissions: impl FnMut(&str) + Send + 'static) -> Self {
+        Self { omissions: Box::new(omissions), ..self }
+    }
+
+    pub(crate) fn omission(&mut self, text: &str) {
+        (self.omissions)(text);
+    }
+
+    pub(crate) fn is_brief(&self) -> bool {
+        self.format == Format::Brief
+    }
+
     pub(crate) fn progress(&mut self, bytes: usize) {
         (self.progress)(bytes as u64);
     }
 
     fn writer(&mut self) -> Option<TextWriter<'_>> {
-        match self.format {
-            Format::Json => None,
-            Format::Text { hex } => Some(TextWriter { out: &mut self.out, hex, colors: self.colors }),
+        let hex = match self.format {
+            Format::Json => return None,
+            Format::Brief => false,
+            Format::Text { hex } => hex,
+        };
+        Some(TextWriter { out: &mut self.out, hex, colors: self.colors })
+    }
+
+    pub(crate) fn exchange(&mut self, exchange: &Exchange) -> io::Result<()> {
+        self.writer().map_or(Ok(()), |mut writer| writer.exchange(exchange))
+    }
+
+    pub(crate) fn closing(
+        &mut self,
+        connection: u64,
+        client_id: Option<&str>,
+        closing: &Closing,
+        unanswered: usize,
+    ) -> io::Result<()> {
+        match self.writer() {
+            Some(mut writer) => writer.closing(connection, client_id, closing, unanswered),
+            None => json::closing(&mut self.out, connection, client_id, closing, unanswered),
         }
     }
 
@@ -82,16 +126,13 @@ impl Printer {
         }
     }
 
-    /// Writes that the following bytes of a connection are not frames.
-    ///
-    /// # Errors
-    /// Errors of the output.
-    pub fn unreadable(&mut self, connection: u64, direction: Direction, why: &str) -> io::Result<()> {
+    /// Writes that bytes of a connection cannot be decoded.
+    pub(crate) fn unreadable(&mut self, connection: u64, direction: Direction, why: &str) -> io::Result<()> {
         let direction = direction.name();
         match self.writer() {
             Some(writer) => {
-                let text = format!("c{connection} {direction}s are not read any further: {why}");
-                writeln!(writer.out, "{}\n", writer.colors.style(Style::Bad, &text))
+                let text = format!("c{connection} {direction}s cannot be decoded: {why}");
+                writeln!(writer.out, "{}", writer.colors.style(Style::Bad, &text))
             }
             None => json::unreadable(&mut self.out, connection, direction, why),
         }

@@ -1,5 +1,6 @@
 //! The recording proxy. Clients connect to it instead of the broker. It forwards all bytes unchanged, except for the
-//! addresses that brokers advertise: it replaces these with its own, so that the whole session remains visible.
+//! addresses that brokers advertise: it replaces these with its own, so that the whole session remains visible. Either side may use
+//! TLS, which ends at the proxy.
 //!
 //! Requests are forwarded as they arrive. Responses are forwarded once they are complete, since their addresses may
 //! have to be replaced. Forwarded frames are sent to the receiver of the events, which decodes and shows many of them
@@ -7,19 +8,22 @@
 
 mod addresses;
 mod connection;
+mod handshake;
 mod routes;
 mod show;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use ottla_transport::tls::{Acceptor, ClientTls, explain};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::closing::{Closing, Party};
 use crate::frame::Direction;
 use crate::limits::{PROXY_CONNECTIONS_MAX, PROXY_QUEUE_BYTES_MAX, PROXY_QUEUE_FRAMES_MAX};
 use crate::session::RawFrame;
@@ -39,6 +43,21 @@ pub struct ProxyOptions {
     pub upstream: String,
     /// Host name that clients receive; by default the address at which they reached the proxy.
     pub advertised_host: Option<String>,
+    /// TLS on both sides.
+    pub tls: ProxyTls,
+    /// Time limit for connecting to a broker, and for each TLS handshake.
+    pub timeout: Duration,
+}
+
+/// The TLS settings of a proxy.
+#[derive(Clone, Debug, Default)]
+pub struct ProxyTls {
+    /// For the connections to brokers; `None` for plaintext.
+    pub brokers: Option<Arc<ClientTls>>,
+    /// For clients that begin with a TLS handshake. Without it, their bytes are forwarded undecrypted.
+    pub clients: Option<Acceptor>,
+    /// Whether clients without TLS are refused.
+    pub is_required: bool,
 }
 
 /// An event on a proxied connection.
@@ -69,12 +88,19 @@ pub enum Event {
         /// What is wrong with them.
         why: String,
     },
+    /// The following bytes of both directions are TLS records, and are forwarded unchanged.
+    Encrypted {
+        /// Number of the connection.
+        connection: u64,
+        /// The direction of the first record.
+        direction: Direction,
+    },
     /// A connection has ended.
     Closed {
         /// Number of the connection.
         connection: u64,
-        /// The error, if there was one.
-        why: Option<String>,
+        /// Who has ended it, and how.
+        closing: Closing,
     },
 }
 
@@ -85,6 +111,8 @@ pub struct QueuePermit(#[allow(dead_code, reason = "dropping it is its use")] Ow
 /// State shared by all connections.
 struct Shared {
     routes: Routes,
+    tls: ProxyTls,
+    timeout: Duration,
     events: mpsc::Sender<Event>,
     queue_bytes: Arc<Semaphore>,
     connections: Arc<Semaphore>,
@@ -113,7 +141,9 @@ impl Proxy {
         let (events, receiver) = mpsc::channel(PROXY_QUEUE_FRAMES_MAX);
         let local = listener.local_addr()?;
         let shared = Shared {
-            routes: Routes::new(local, &options.upstream, options.advertised_host),
+            routes: Routes::new(local, &options),
+            tls: options.tls,
+            timeout: options.timeout,
             events,
             queue_bytes: Arc::new(Semaphore::new(PROXY_QUEUE_BYTES_MAX)),
             connections: Arc::new(Semaphore::new(PROXY_CONNECTIONS_MAX)),
@@ -184,13 +214,29 @@ async fn accept(listener: TcpListener, upstream: String, shared: Arc<Shared>) {
 
 async fn serve(id: u64, client: TcpStream, address: SocketAddr, upstream: String, shared: &Arc<Shared>) {
     shared.tell(Event::Opened { connection: id, client: address, upstream: upstream.clone() }).await;
+    let closing = OnceLock::new();
     // Cancel-safe: bytes that were read but not forwarded are lost with the connection.
-    let ended = tokio::select! {
-        () = shared.stop.cancelled() => Ok(()),
-        ended = connection::run(id, client, &upstream, shared) => ended,
-    };
-    let why = ended.err().map(|error| error.to_string());
-    shared.tell(Event::Closed { connection: id, why }).await;
+    tokio::select! {
+        () = shared.stop.cancelled() => {}
+        () = connection::run(id, client, &upstream, shared, &closing) => {}
+    }
+    let closing = closing.into_inner().unwrap_or_else(|| closed_by(Party::Proxy));
+    shared.tell(Event::Closed { connection: id, closing }).await;
+}
+
+/// An orderly close at this moment.
+fn closed_by(by: Party) -> Closing {
+    Closing { by, is_reset: false, error: None, time_us: now_us() }
+}
+
+/// The closing that an error of the connection to `peer` means.
+fn lost(peer: Party, error: &io::Error) -> Closing {
+    match error.kind() {
+        io::ErrorKind::ConnectionReset => Closing { is_reset: true, ..closed_by(peer) },
+        // Many clients close a connection without the notification that TLS requires.
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::BrokenPipe => closed_by(peer),
+        _ => Closing { error: Some(explain(error)), ..closed_by(peer) },
+    }
 }
 
 /// Microseconds since 1970.

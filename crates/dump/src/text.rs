@@ -1,4 +1,4 @@
-//! Writes text for people: one line per field, optionally with its bytes.
+//! Writes text for people: one line per exchange, or one per field, optionally with its bytes.
 
 use std::fmt::{Display, Write as _};
 use std::io::{self, Write};
@@ -9,7 +9,9 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::text::{counted, counted_as};
 
 use crate::batch::{Batch, Batches, Header, Record};
+use crate::closing::Closing;
 use crate::contents::{delivery_state, transaction_state};
+use crate::exchange::{Exchange, word};
 use crate::file::RecordRow;
 use crate::frame::{Api, Direction, Frame};
 use crate::json::masked;
@@ -46,6 +48,50 @@ pub(crate) struct TextWriter<'a> {
 }
 
 impl TextWriter<'_> {
+    /// A request and its response.
+    pub fn exchange(&mut self, exchange: &Exchange) -> io::Result<()> {
+        self.line_start(exchange.time_us, exchange.connection, exchange.client_id.as_deref())?;
+        let latency = exchange.latency_us.map_or(String::new(), milliseconds);
+        let api = format!("{:26}", api_text(exchange.api));
+        let line = format!("{} {latency:>12} {}", self.colors.style(Style::Title, &api), exchange.details());
+        self.out.write_all(line.trim_end().as_bytes())?;
+        for error in &exchange.errors {
+            write!(self.out, "  {}", self.colors.style(Style::Bad, error))?;
+        }
+        writeln!(self.out)
+    }
+
+    /// The end of a connection.
+    pub fn closing(
+        &mut self,
+        connection: u64,
+        client_id: Option<&str>,
+        closing: &Closing,
+        unanswered: usize,
+    ) -> io::Result<()> {
+        self.line_start(Some(closing.time_us), connection, client_id)?;
+        let mut text =
+            format!("{} by the {}", if closing.is_reset { "reset" } else { "closed" }, closing.by.name());
+        if unanswered > 0 {
+            text += &format!(" with {}", counted(unanswered, "unanswered request"));
+        }
+        text.extend(closing.error.iter().flat_map(|error| [": ", error]));
+        let style = if closing.is_abnormal() { Style::Bad } else { Style::Faint };
+        writeln!(self.out, "{}", self.colors.style(style, &text))
+    }
+
+    fn line_start(
+        &mut self,
+        time_us: Option<i64>,
+        connection: u64,
+        client_id: Option<&str>,
+    ) -> io::Result<()> {
+        if let Some(time) = time_us.and_then(|us| Timestamp::from_microsecond(us).ok()) {
+            write!(self.out, "{time:.3} ")?;
+        }
+        write!(self.out, "c{connection:<3} {:16} ", client_id.map_or("-".into(), word))
+    }
+
     /// A frame.
     pub fn frame(&mut self, frame: &Frame) -> io::Result<()> {
         let source = Source { bytes: &frame.bytes, at: 0 };
@@ -159,8 +205,11 @@ impl TextWriter<'_> {
         let name = node.label.to_string();
         let ty = node.ty.to_string();
         let value = value_text(node);
-        let shown =
-            if is_error(node) { self.colors.style(Style::Bad, &value) } else { value.as_str().into() };
+        let shown = if node.error_code().is_some() {
+            self.colors.style(Style::Bad, &value)
+        } else {
+            value.as_str().into()
+        };
         let line = format!(
             "{}: {}{shown}",
             self.colors.style(Style::Name, &name),
@@ -240,6 +289,18 @@ fn hex(bytes: &[u8]) -> String {
     bytes.chunks(1).map(|byte| hex::encode(byte) + " ").collect()
 }
 
+fn api_text(api: Option<Api>) -> String {
+    match api.map(|api| (api, api.name())) {
+        None => "(unknown)".to_owned(),
+        Some((api, Some(name))) => format!("{name} v{}", api.version),
+        Some((api, None)) => format!("API {} v{}", api.key, api.version),
+    }
+}
+
+fn milliseconds(us: u64) -> String {
+    format!("{}.{:03} ms", us / 1000, us % 1000)
+}
+
 fn frame_title(frame: &Frame) -> String {
     let time = frame.time_us.and_then(|us| Timestamp::from_microsecond(us).ok());
     let time = time.map_or(String::new(), |time| format!("{time:.6} "));
@@ -247,13 +308,7 @@ fn frame_title(frame: &Frame) -> String {
         Direction::Request => ">",
         Direction::Response => "<",
     };
-    let api = match frame.api {
-        None => "(unknown)".to_owned(),
-        Some(api) => {
-            let name = api.name().map_or_else(|| format!("API {}", api.key), str::to_owned);
-            format!("{name} v{}", api.version)
-        }
-    };
+    let api = api_text(frame.api);
     let mut title = format!("{time}c{} {arrow} {api} {}", frame.connection, frame.direction.name());
     if let Some(id) = frame.correlation_id {
         title += &format!(" #{id}");
@@ -263,7 +318,7 @@ fn frame_title(frame: &Frame) -> String {
     }
     title += &format!(", {} bytes", frame.bytes.len());
     if let Some(us) = frame.latency_us {
-        title += &format!(", after {}.{:03} ms", us / 1000, us % 1000);
+        title += &format!(", after {}", milliseconds(us));
     }
     title
 }
@@ -347,12 +402,6 @@ fn value_text(node: &Node) -> String {
         Value::Batches(batches) => format!(", {}", counted_as(batches.list.len(), "batch", "batches")),
         Value::Masked(size) => format!(" = {}", masked(*size)),
     }
-}
-
-/// Whether the field is an error code other than 0.
-fn is_error(node: &Node) -> bool {
-    let name = node.label.name().unwrap_or_default();
-    name.ends_with("ErrorCode") && matches!(node.value, Value::Int(code) if code != 0)
 }
 
 /// The meaning of a number.

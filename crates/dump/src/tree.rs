@@ -172,6 +172,13 @@ impl Node {
         }
     }
 
+    /// The value of an error code other than 0.
+    #[must_use]
+    pub fn error_code(&self) -> Option<i64> {
+        self.int()
+            .filter(|code| *code != 0 && self.label.name().is_some_and(|name| name.ends_with("ErrorCode")))
+    }
+
     /// The value of an integer.
     #[must_use]
     pub const fn int(&self) -> Option<i64> {

@@ -12,7 +12,7 @@ use cap::Cap;
 use ottla_dump::filter::Filter;
 use ottla_dump::frame::Direction;
 use ottla_dump::printer::{Format, Printer};
-use ottla_dump::proxy::{Proxy, ProxyOptions};
+use ottla_dump::proxy::{Proxy, ProxyOptions, ProxyTls};
 use ottla_dump::session::{RawFrame, Sessions};
 use ottla_protocol::records::{Builder, Compression};
 use tokio_util::sync::CancellationToken;
@@ -118,7 +118,9 @@ fn frames_that_nobody_shows() {
         std::io::copy(&mut from, &mut to).expect("an echo");
     });
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let options = ProxyOptions { listen: "127.0.0.1:0".to_owned(), upstream, advertised_host: None };
+    let (listen, tls, timeout) =
+        ("127.0.0.1:0".to_owned(), ProxyTls::default(), std::time::Duration::from_secs(20));
+    let options = ProxyOptions { listen, upstream, advertised_host: None, tls, timeout };
     let stop = CancellationToken::new();
     let (proxy, events) = runtime.block_on(Proxy::bind(options, stop.clone())).expect("a port");
     let mut client = TcpStream::connect(proxy.local_addr().expect("it listens")).expect("the proxy");

@@ -8,10 +8,13 @@ use std::time::Duration;
 
 use ottla_client_sdk::{Client, Compression, NewTopic, Record, StartAt};
 use ottla_integration_tests::broker::{built, free_port, wait_for_end};
-use ottla_integration_tests::{BrokerOptions, Cluster, clients, wait_until, work_directory};
+use ottla_integration_tests::clients::JavaTries;
+use ottla_integration_tests::{BrokerOptions, Cluster, cli, clients, wait_until, work_directory};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::NamedTempFile;
+
+use crate::tls::CertificateFiles;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -33,13 +36,14 @@ impl Proxy {
         Proxy { address, child, out }
     }
 
-    /// Stops the proxy cleanly, and returns all that it has shown.
+    /// Stops the proxy cleanly, and returns the frames that it has shown.
     pub fn stop(self) -> Vec<Value> {
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("own child");
         let status = wait_for_end(self.child, TIMEOUT, "the proxy", self.out.path());
         assert!(status.success(), "{status}");
         let text = std::fs::read_to_string(self.out.path()).expect("the file");
-        text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+        let rows = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+        rows.filter(|row| row["direction"] != "closed").collect()
     }
 }
 
@@ -137,4 +141,88 @@ async fn a_session_with_three_brokers_is_seen_whole() {
     let produced = rows.iter().filter(|row| row["api"] == "Produce" && row["direction"] == "request");
     let connections: BTreeSet<_> = produced.map(|row| row["connection"].as_u64()).collect();
     assert_eq!((leaders.len(), connections.len()), (3, 3), "{leaders:?}, {connections:?}");
+}
+
+#[test]
+fn sessions_with_tls_on_both_sides_are_seen_whole() {
+    const PASSWORD: &str = "correct-horse";
+    let files = CertificateFiles::new();
+    let store = files.store("host.pem", &files.authority.host(&["localhost", "127.0.0.1"]));
+    let (ca, client) = (files.path("ca.pem"), files.path("client-store.pem"));
+    let (open, with_password, mutual) = (free_port(), free_port(), free_port());
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let _broker = BrokerOptions::default()
+        .port(open)
+        .set(
+            "listeners",
+            format!(
+                "PLAINTEXT://127.0.0.1:{open},SASL_SSL://localhost:{with_password},SSL://localhost:{mutual}"
+            ),
+        )
+        .set("ssl.keystore.location", &store)
+        .set("ssl.truststore.location", &ca)
+        .set("listener.name.ssl.ssl.client.auth", "required")
+        .set("sasl.enabled.mechanisms", "PLAIN")
+        .set("listener.name.sasl_ssl.plain.sasl.jaas.config", format!("{module} user_alice=\"{PASSWORD}\";"))
+        .set("group.initial.rebalance.delay.ms", 0)
+        .start();
+    let jaas = format!("{module} username=\"alice\" password=\"{PASSWORD}\";");
+    files.write("record", "needle-cat\n");
+    for (port, protocol, options, of_java, of_kcat) in [
+        (
+            with_password,
+            "SASL_SSL",
+            &[][..],
+            [("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", jaas.as_str())],
+            &[("sasl.mechanism", "PLAIN"), ("sasl.username", "alice"), ("sasl.password", PASSWORD)][..],
+        ),
+        (
+            mutual,
+            "SSL",
+            &["--certificate", &client, "--listen-ca", &ca],
+            [("ssl.keystore.type", "PEM"), ("ssl.keystore.location", &client)],
+            &[("ssl.certificate.location", &client), ("ssl.key.location", &client)],
+        ),
+    ] {
+        let options = [&["--ca", &ca, "--listen-certificate", &store], options].concat();
+        let proxy = Proxy::start(&format!("localhost:{port}"), &options);
+        let common = [("bootstrap.servers", proxy.address.as_str()), ("security.protocol", protocol)];
+        let mut java = JavaTries::default();
+        java.add(
+            protocol,
+            &[&common[..], &[("ssl.truststore.type", "PEM"), ("ssl.truststore.location", &ca)], &of_java]
+                .concat(),
+            "ok",
+        );
+        java.run();
+        let settings = [&common[..], &[("ssl.ca.location", &ca)], of_kcat].concat();
+        let settings = Vec::from_iter(settings.iter().map(|(key, value)| format!("-X{key}={value}")));
+        let record = files.path("record");
+        clients::kcat(&Vec::from_iter(
+            settings.iter().map(String::as_str).chain(["-P", "-t", protocol, "-l", &record]),
+        ));
+        let rows = proxy.stop();
+        let apis = judge(protocol, &rows);
+        assert!(["Produce", "Fetch", "JoinGroup"].iter().all(|api| apis.contains(*api)), "{apis:?}");
+        assert_eq!(apis.contains("SaslAuthenticate"), port == with_password);
+        let text = Value::from(rows).to_string();
+        assert!(text.contains("needle-cat") && !text.contains(PASSWORD));
+    }
+}
+
+#[test]
+fn a_client_certificate_is_not_lent_to_other_hosts() {
+    let files = CertificateFiles::new();
+    let mut command = Command::new(built("ottla"));
+    command.args([
+        "dump",
+        "proxy",
+        "--listen",
+        "0.0.0.0:0",
+        "--upstream",
+        &format!("127.0.0.1:{}", free_port()),
+    ]);
+    let output = cli::finish(command.args(["--certificate", &files.path("client-store.pem")]), b"");
+    assert_eq!(output.status.code(), Some(2));
+    assert!(cli::text(&output.stderr).contains("--listen-ca FILE"), "{output:?}");
 }

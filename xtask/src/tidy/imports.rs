@@ -160,7 +160,12 @@ const TABLE: &[Row] = &[
         never: &[],
         words: &[],
     },
-    Row { package: "ottla-dump", imports: &["ottla-protocol", "ottla-tier"], never: &[], words: &[] },
+    Row {
+        package: "ottla-dump",
+        imports: &["ottla-protocol", "ottla-tier", "ottla-transport"],
+        never: &[],
+        words: &[],
+    },
     Row {
         package: "ottla",
         imports: &[

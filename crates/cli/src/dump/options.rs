@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use ottla_protocol::ids::Uuid;
 
 /// Arguments of `dump`.
 #[derive(Debug, Args)]
@@ -16,9 +17,15 @@ pub struct DumpArgs {
 #[derive(Debug, Subcommand)]
 pub enum DumpCommand {
     /// Runs a proxy that shows its traffic: clients connect to it instead of the broker
-    #[command(after_help = "Example:
+    #[command(
+        after_help = "The proxy connects to brokers with the TLS settings of --tls, --ca, --certificate, --command-config or the profile. \
+        Clients may connect with or without TLS, and authenticate with SASL themselves.
+
+Examples:
   ottla dump proxy --listen 127.0.0.1:9192 --upstream 127.0.0.1:9092
-  kcat -b 127.0.0.1:9192 -L")]
+  kcat -b 127.0.0.1:9192 -L
+  ottla dump proxy -b broker-1:9094 --ca ca.pem --listen-certificate proxy.pem"
+    )]
     Proxy(ProxyArgs),
     /// Shows files of a data directory: segments, indexes, snapshots, checkpoints, the metadata log
     #[command(
@@ -31,7 +38,7 @@ Examples:
     File(FileArgs),
     /// Shows the sessions in a packet capture (pcap or pcapng)
     #[command(after_help = "Example:
-  tcpdump -i lo -w - port 9092 | ottla dump pcap -")]
+  tcpdump -i lo -U -w - port 9092 | ottla dump pcap -")]
     Pcap(PcapArgs),
     /// Shows hex from standard input: frames, batches, or any message or record
     #[command(
@@ -48,7 +55,10 @@ Examples:
 /// How frames and records are shown.
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
-    /// Shows the bytes of each field in hex
+    /// Shows every field of each frame, instead of one line for a request and its response
+    #[arg(long)]
+    pub fields: bool,
+    /// Shows the bytes of each field in hex; implies --fields
     #[arg(long)]
     pub hex: bool,
     /// Shows passwords, tokens and credentials, which are otherwise masked
@@ -69,13 +79,24 @@ pub struct FilterArgs {
     /// Only frames that name this topic, and their responses
     #[arg(long, value_name = "NAME")]
     pub topic: Vec<String>,
+    /// Like --topic, for a topic whose name the session does not show
+    #[arg(long, value_name = "ID", value_parser = parse_topic_id)]
+    pub topic_id: Vec<Uuid>,
+    /// Only frames that name this group, and their responses
+    #[arg(long, value_name = "NAME")]
+    pub group: Vec<String>,
     /// Only frames of this connection
     #[arg(long, value_name = "NUMBER")]
     pub connection: Vec<u64>,
-    /// Only responses with an error, and frames that cannot be decoded; or only responses with this error (name or
+    /// Only responses with an error, frames that cannot be decoded, and connections that end abnormally; or only responses with this error (name or
     /// code)
     #[arg(long, value_name = "ERROR", num_args = 0..=1, default_missing_value = "any")]
     pub error: Option<String>,
+}
+
+fn parse_topic_id(text: &str) -> Result<Uuid, &'static str> {
+    Uuid::parse(text.strip_prefix("id:").unwrap_or(text))
+        .ok_or("expected the 22 characters that `ottla topic describe` shows")
 }
 
 /// Arguments of `dump proxy`.
@@ -90,6 +111,18 @@ pub struct ProxyArgs {
     /// Host to advertise to clients in place of the brokers' hosts; by default the address at which they reached the proxy
     #[arg(long, value_name = "HOST")]
     pub advertised_host: Option<String>,
+    /// The certificate for clients that use TLS (PEM, PKCS12 or JKS); by default that of --certificate
+    #[arg(long, value_name = "FILE")]
+    pub listen_certificate: Option<PathBuf>,
+    /// The private key of --listen-certificate, if it is not in the same file
+    #[arg(long, value_name = "FILE", requires = "listen_certificate")]
+    pub listen_key_file: Option<PathBuf>,
+    /// Reads that key's password from this file, if it has one; by default from the terminal
+    #[arg(long, value_name = "FILE", requires = "listen_certificate")]
+    pub listen_key_password_file: Option<PathBuf>,
+    /// Accepts only clients with a certificate that a CA in this file has signed
+    #[arg(long, value_name = "FILE")]
+    pub listen_ca: Option<PathBuf>,
     /// Also records the frames in this file, for `ottla dump file`
     #[arg(long, value_name = "FILE.frames")]
     pub record: Option<PathBuf>,
@@ -104,7 +137,7 @@ pub struct ProxyArgs {
 /// Arguments of `dump file`.
 #[derive(Debug, Args)]
 pub struct FileArgs {
-    /// The files
+    /// The files; the directory of a partition stands for its segments
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
     /// The file type, if it cannot be inferred from the name: segment, offsets, transactions, share-state, metadata, metadata-snapshot,

@@ -1,4 +1,4 @@
-//! Finds records that are in the journal of a log directory, but not yet in their segments.
+//! Reads the journal of a log directory, whose records may not be in their segments yet.
 //!
 //! `journal/format.rs` and `journal/marker.rs` of the storage crate define the format. That crate requires
 //! Linux, so this is a separate reader. `tests/it/journal.rs` checks that both agree on the same files.
@@ -6,12 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crc_fast::{CrcAlgorithm, Digest};
 use ottla_protocol::ids::Uuid;
 
-use crate::limits::JOURNALED_SEGMENTS_MAX;
+use super::overlay::Overlay;
+use crate::limits::JOURNALED_BYTES_MAX;
 
 const FILE_PREFIX: &str = ".ottla-journal-";
 const MARKER_FILE: &str = "journal-in-use";
@@ -35,98 +36,73 @@ const KIND_NEW_LOG: u8 = 2;
 /// Adds an offset (8), and cancels the log's earlier entries for segments that begin below it.
 const KIND_VOID_BELOW: u8 = 3;
 
-/// Why what is shown of a segment may be incomplete.
-#[derive(Debug, thiserror::Error)]
-pub enum JournalNotice {
-    /// The segment is shorter than the journal says, or does not exist.
-    #[error(
-        "{}: the journal has {bytes} more bytes of records than this file. If the broker is running, wait some \
-         seconds after the partition's last write; otherwise start and stop the broker",
-        segment.display()
-    )]
-    HasMore {
-        /// The segment.
-        segment: PathBuf,
-        /// How much it lacks.
-        bytes: u64,
-    },
-    /// The journal is damaged or cannot be read.
-    #[error("{}: cannot tell whether the journal has more records than the segments: {why}", directory.display())]
-    Unreadable {
-        /// The log directory.
-        directory: PathBuf,
-        /// The cause.
-        why: io::Error,
-    },
+/// What a journal has of the topics that were asked for.
+#[derive(Default)]
+pub(super) struct Logs {
+    topics: BTreeMap<String, TopicLogs>,
+    /// The number of bytes that have been kept.
+    bytes: u64,
 }
 
 #[derive(Default)]
-struct Log {
-    /// Base offsets of the segments that were asked for; `None` stands for all.
-    wanted: BTreeSet<Option<i64>>,
-    /// Where the journal's bytes end in each of them.
-    ends: BTreeMap<i64, u64>,
+struct TopicLogs {
+    /// Partitions and base offsets that were asked for; `None` stands for all.
+    wanted: BTreeSet<(Option<u32>, Option<i64>)>,
+    /// Topic id and bytes by partition and base offset. Only the bytes of wanted segments are kept.
+    segments: BTreeMap<(u32, i64), (Uuid, Overlay)>,
 }
 
-/// The logs that were asked for, by the names of their directories.
-type Logs = BTreeMap<String, Log>;
-
-/// Compares the segments and partitions' directories among `paths`, which need not exist, with their journals. Call it before
-/// showing them, since a running broker may write the missing records in between.
-#[must_use]
-pub fn journal_notices(paths: &[PathBuf]) -> Vec<JournalNotice> {
-    let mut directories: BTreeMap<PathBuf, Logs> = BTreeMap::new();
-    for (directory, log, base_offset) in paths.iter().filter_map(|path| locate(path)) {
-        directories.entry(directory).or_default().entry(log).or_default().wanted.insert(base_offset);
+impl Logs {
+    pub fn want(&mut self, topic: &str, partition: Option<u32>, base_offset: Option<i64>) {
+        self.topics.entry(topic.to_owned()).or_default().wanted.insert((partition, base_offset));
     }
-    let mut notices = Vec::new();
-    for (directory, mut logs) in directories {
-        if let Err(why) = read_in_use(&directory, &mut logs) {
-            notices.push(JournalNotice::Unreadable { directory, why });
-            continue;
-        }
-        for (name, log) in logs {
-            for (base_offset, end) in log.ends {
-                let segment = directory.join(&name).join(format!("{base_offset:020}.log"));
-                let size = match fs::metadata(&segment) {
-                    Ok(metadata) => metadata.len(),
-                    Err(error) if error.kind() == ErrorKind::NotFound => 0,
-                    // Showing the file reports it.
-                    Err(_) => continue,
-                };
-                if end > size {
-                    notices.push(JournalNotice::HasMore { segment, bytes: end - size });
-                }
-            }
-        }
+
+    pub fn topics(&self) -> impl Iterator<Item = &str> {
+        self.topics.keys().map(String::as_str)
     }
-    notices
+
+    /// Whether any segment of the partition was asked for.
+    pub fn is_wanted(&self, topic: &str, partition: u32) -> bool {
+        let has =
+            |logs: &TopicLogs, key| logs.wanted.range((key, None)..=(key, Some(i64::MAX))).next().is_some();
+        self.topics.get(topic).is_some_and(|logs| has(logs, None) || has(logs, Some(partition)))
+    }
+
+    /// The partitions and base offsets of the segments that have entries.
+    pub fn segments(&self, topic: &str) -> impl Iterator<Item = (u32, i64)> {
+        self.topics.get(topic).into_iter().flat_map(|logs| logs.segments.keys().copied())
+    }
+
+    pub fn take(&mut self, topic: &str, partition: u32, base_offset: i64) -> Option<(Uuid, Overlay)> {
+        self.topics.get_mut(topic)?.segments.remove(&(partition, base_offset))
+    }
+
+    fn clear(&mut self) {
+        self.topics.values_mut().for_each(|logs| logs.segments.clear());
+        self.bytes = 0;
+    }
 }
 
-/// The log directory, the log and the segment that a path names.
-fn locate(path: &Path) -> Option<(PathBuf, String, Option<i64>)> {
-    let path = std::path::absolute(path).ok()?;
-    let (log, base_offset) = match path.file_name()?.to_str()?.strip_suffix(".log") {
-        // A shell passes `*.log` on if there is no segment yet.
-        Some(stem) => (path.parent()?, stem.parse().ok()),
-        None => (path.as_path(), None),
-    };
-    let name = log.file_name()?.to_str()?;
-    let _partition: u32 = name.rsplit_once('-')?.1.parse().ok()?;
-    Some((log.parent()?.canonicalize().ok()?, name.to_owned(), base_offset))
+impl TopicLogs {
+    fn wants(&self, partition: u32, base_offset: i64) -> bool {
+        let has =
+            |partition| [None, Some(base_offset)].iter().any(|it| self.wanted.contains(&(partition, *it)));
+        has(None) || has(Some(partition))
+    }
 }
 
-/// A file that a running broker recycles during the read looks damaged, so an error counts only if it repeats.
-fn read_in_use(directory: &Path, logs: &mut Logs) -> io::Result<()> {
+/// A file that a running broker recycles during the read looks damaged, so an error counts only if it repeats. After an error, `logs`
+/// have no entries, since the unread part may cancel any of them.
+pub(super) fn read_in_use(directory: &Path, logs: &mut Logs) -> io::Result<()> {
+    let mut read = || read_journal(directory, logs).inspect_err(|_| logs.clear());
     let mut previous = None;
     for _ in 1..READS_MAX {
-        match read_journal(directory, logs) {
+        match read() {
             Err(error) if previous != Some(error.to_string()) => previous = Some(error.to_string()),
-            read => return read,
+            result => return result,
         }
-        logs.values_mut().for_each(|log| log.ends.clear());
     }
-    read_journal(directory, logs)
+    read()
 }
 
 fn read_journal(directory: &Path, logs: &mut Logs) -> io::Result<()> {
@@ -188,11 +164,16 @@ fn synced_frames(marker: &[u8]) -> Option<[u64; 3]> {
         .then(|| [oldest, newest, end].map(u64::from_be_bytes))
 }
 
+/// The id after `prefix` in a line of a file.
+pub(super) fn id_in(path: &Path, prefix: &str) -> io::Result<Option<Uuid>> {
+    let text = read_small(path)?.unwrap_or_default();
+    let parse = |line: &str| Uuid::parse(line.trim().strip_prefix(prefix)?.trim());
+    Ok(String::from_utf8_lossy(&text).lines().find_map(parse))
+}
+
 /// The first bytes of every frame, which are derived from the id of the log directory.
 fn salt(directory: &Path) -> io::Result<[u8; 8]> {
-    let meta = read_small(&directory.join("meta.properties"))?.unwrap_or_default();
-    let parse = |line: &str| Uuid::parse(line.trim().strip_prefix("directory.id=")?);
-    let Uuid(id) = String::from_utf8_lossy(&meta).lines().find_map(parse).unwrap_or_default();
+    let Uuid(id) = id_in(&directory.join("meta.properties"), "directory.id=")?.unwrap_or_default();
     Ok(std::array::from_fn(|i| id[i] ^ id[i + 8].rotate_left(4) ^ b"ottla-jl"[i]))
 }
 
@@ -322,29 +303,47 @@ fn is_log_name(name: &str) -> bool {
     })
 }
 
-fn read_entry(body: &mut impl Read, logs: &mut Logs) -> io::Result<()> {
+fn read_entry(body: &mut io::Take<impl Read>, logs: &mut Logs) -> io::Result<()> {
     let [kind, name_bytes] = take(body)?;
     let name = &mut [0; 255][..usize::from(name_bytes)];
     body.read_exact(name)?;
     let name = str::from_utf8(name).ok().filter(|name| is_log_name(name)).ok_or(ErrorKind::InvalidData)?;
-    let mut unwanted = Log::default();
-    let log = logs.get_mut(name).unwrap_or(&mut unwanted);
+    let (topic, index) = name.rsplit_once('-').expect("the name was checked");
+    let partition = index.parse().expect("the name was checked");
+    let topic = logs.topics.get_mut(topic);
     match kind {
-        KIND_VOID => log.ends.clear(),
-        KIND_VOID_BELOW => log.ends = log.ends.split_off(&i64::from_be_bytes(take(body)?)),
+        KIND_VOID | KIND_VOID_BELOW => {
+            let below = if kind == KIND_VOID { i64::MAX } else { i64::from_be_bytes(take(body)?).max(0) };
+            if let Some(topic) = topic {
+                topic.segments.extract_if((partition, 0)..(partition, below), |_, _| true).for_each(drop);
+            }
+        }
         KIND_BYTES | KIND_NEW_LOG => {
-            let (_topic_id, base_offset) = (take::<16>(body)?, i64::from_be_bytes(take(body)?));
+            let (topic_id, base_offset) = (Uuid(take(body)?), i64::from_be_bytes(take(body)?));
             let [position, length] = [take(body)?, take(body)?].map(u64::from_be_bytes);
-            let present = io::copy(&mut body.by_ref().take(length), &mut io::sink())?;
-            if present < length || base_offset < 0 || position.checked_add(length).is_none() {
+            if body.limit() < length || base_offset < 0 || position.checked_add(length).is_none() {
                 return Err(ErrorKind::InvalidData.into());
             }
-            if log.wanted.contains(&None) || log.wanted.contains(&Some(base_offset)) {
-                let end = log.ends.entry(base_offset).or_default();
-                *end = (position + length).max(*end);
+            let mut batches = body.by_ref().take(length);
+            if let Some(topic) = topic {
+                let is_wanted = topic.wants(partition, base_offset);
+                let (_, overlay) =
+                    topic.segments.entry((partition, base_offset)).or_insert((topic_id, Overlay::default()));
+                if is_wanted {
+                    logs.bytes += length;
+                    if logs.bytes > JOURNALED_BYTES_MAX {
+                        return Err(io::Error::other(
+                            "it has too many records of these segments; specify fewer at a time",
+                        ));
+                    }
+                    let mut bytes = vec![0; length as usize];
+                    batches.read_exact(&mut bytes)?;
+                    overlay.write(position, &bytes);
+                }
             }
-            if log.ends.len() > log.wanted.len().max(JOURNALED_SEGMENTS_MAX) {
-                log.ends.pop_first();
+            io::copy(&mut batches, &mut io::sink())?;
+            if batches.limit() > 0 {
+                return Err(ErrorKind::UnexpectedEof.into());
             }
         }
         _ => return Err(io::Error::other(format!("it has an entry of kind {kind}; use a newer ottla"))),

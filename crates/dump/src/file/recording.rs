@@ -108,15 +108,13 @@ pub(super) fn show(path: &Path, options: &FileOptions, printer: &mut Printer) ->
     loop {
         let at = recording.position();
         match recording.next_frame() {
-            Ok(None) => return Ok(is_whole),
+            Ok(None) => return sessions.finish(printer).map(|()| is_whole),
             Ok(Some(raw)) => {
                 printer.progress(recording.position() - at);
-                if let Some(frame) = sessions.decode(raw) {
-                    is_whole &= frame.failure.is_none();
-                    printer.frame(&frame)?;
-                }
+                is_whole &= sessions.show(raw, printer)?;
             }
             Err(error) => {
+                sessions.finish(printer)?;
                 printer.failure(recording.position(), &error.to_string(), &[])?;
                 return Ok(false);
             }

@@ -6,16 +6,20 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
-use ottla_protocol::records::HEADER_BYTES;
+use ottla_protocol::records::{HEADER_BYTES, MAGIC};
 use ottla_tier::Aborted;
 
+use super::overlay::Overlay;
 use crate::batch::{Batch, Header, Record, header};
 use crate::contents::Contents;
 use crate::failure::Failure;
 use crate::limits::{BATCH_BYTES_MAX, DECOMPRESSED_BYTES_MAX, REST_BYTES_MAX};
 use crate::printer::Printer;
 use crate::text::Source;
-use crate::tree::Message;
+use crate::tree::{Message, Node, Value};
+
+/// The number of records, and of batches, from which the contents of a file are recognized.
+const SAMPLE_SIZE: usize = 16;
 
 /// A record of a segment with everything that is known about it.
 pub struct RecordRow<'a> {
@@ -47,9 +51,26 @@ impl RecordRow<'_> {
     }
 }
 
+/// Where the batches of a segment are.
+#[derive(Clone, Copy)]
+pub(super) struct SegmentFile<'a> {
+    pub path: &'a Path,
+    /// Only the batches before this position count.
+    pub end: usize,
+    /// The journal's bytes. With them, the file need not exist.
+    pub overlay: Option<&'a Overlay>,
+}
+
+impl<'a> SegmentFile<'a> {
+    pub const fn whole(path: &'a Path) -> Self {
+        Self { path, end: usize::MAX, overlay: None }
+    }
+}
+
 /// A file that is read one batch at a time.
-struct Segment {
-    file: File,
+struct Segment<'a> {
+    file: Option<File>,
+    overlay: Option<&'a Overlay>,
     size: usize,
     at: usize,
 }
@@ -78,15 +99,28 @@ fn read_exact_at(mut file: &File, bytes: &mut [u8], position: u64) -> io::Result
     file.read_exact(bytes)
 }
 
-impl Segment {
-    fn open(path: &Path, end: usize) -> io::Result<Self> {
-        let mut segment = Self { file: File::open(path)?, size: 0, at: 0 };
+impl<'a> Segment<'a> {
+    fn open(SegmentFile { path, end, overlay }: SegmentFile<'a>) -> io::Result<Self> {
+        let file = match File::open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && overlay.is_some() => None,
+            file => Some(file?),
+        };
+        let mut segment = Self { file, overlay, size: 0, at: 0 };
         segment.size = segment.len()?.min(end);
         Ok(segment)
     }
 
+    fn file_len(&self) -> io::Result<usize> {
+        let Some(file) = &self.file else { return Ok(0) };
+        usize::try_from(file.metadata()?.len()).map_err(io::Error::other)
+    }
+
+    fn journal_end(&self) -> usize {
+        self.overlay.map_or(0, |overlay| overlay.end() as usize)
+    }
+
     fn len(&self) -> io::Result<usize> {
-        usize::try_from(self.file.metadata()?.len()).map_err(io::Error::other)
+        Ok(self.file_len()?.max(self.journal_end()))
     }
 
     /// The end of the file when it was opened, or now if that is lower: a broker truncates the filler of a segment when
@@ -96,8 +130,16 @@ impl Segment {
     }
 
     fn read(&self, at: usize, size: usize) -> io::Result<Bytes> {
-        let mut bytes = vec![0; size.min(self.end()?.saturating_sub(at))];
-        read_exact_at(&self.file, &mut bytes, at as u64)?;
+        let file_len = self.file_len()?;
+        let end = self.size.min(file_len.max(self.journal_end()));
+        let mut bytes = vec![0; size.min(end.saturating_sub(at))];
+        if let Some(file) = &self.file {
+            let in_file = bytes.len().min(file_len.saturating_sub(at));
+            read_exact_at(file, &mut bytes[..in_file], at as u64)?;
+        }
+        if let Some(overlay) = self.overlay {
+            overlay.apply(at as u64, &mut bytes);
+        }
         Ok(Bytes::from(bytes))
     }
 
@@ -150,8 +192,8 @@ struct TransactionOutcomes<'a> {
 }
 
 impl TransactionOutcomes<'_> {
-    fn read(path: &Path, end: usize) -> io::Result<Self> {
-        let mut segment = Segment::open(path, end)?;
+    fn read(file: SegmentFile<'_>) -> io::Result<Self> {
+        let mut segment = Segment::open(file)?;
         let mut outcomes = Self::default();
         while let Some(header) = segment.next_header()? {
             let Some(size) = header.size_bytes() else { break };
@@ -190,27 +232,64 @@ impl TransactionOutcomes<'_> {
     }
 }
 
-/// Shows a segment.
-pub(super) fn show(
-    path: &Path,
-    contents: Contents,
-    show_secrets: bool,
-    printer: &mut Printer,
-) -> io::Result<bool> {
-    show_start(path, usize::MAX, None, contents, show_secrets, printer)
+/// Tells from its first records whether a file is a metadata log, a snapshot of one, or other data. Damaged batches count only for
+/// the metadata, so a file without an intact batch may stay unknown.
+pub(super) fn recognize(file: SegmentFile<'_>) -> io::Result<Contents> {
+    let mut segment = Segment::open(file)?;
+    let (mut sampled, mut of_log, mut of_snapshot) = (0, 0, 0);
+    for _ in 0..SAMPLE_SIZE {
+        if segment.next_header()?.is_none_or(|header| header.magic != MAGIC) || sampled == SAMPLE_SIZE {
+            break;
+        }
+        let SegmentItem::Batch(bytes) = segment.next()? else { break };
+        let Ok(batch) = Batch::parse(&bytes, segment.at, &mut DECOMPRESSED_BYTES_MAX.clone()) else { break };
+        for record in batch.records().map_while(Result::ok).take(SAMPLE_SIZE - sampled) {
+            let [in_log, in_snapshot] = [Contents::Metadata, Contents::Snapshot].map(|contents| {
+                let inside = contents.inside(&batch.header, &record, true);
+                // An entry may contain records of a newer version.
+                let is_metadata =
+                    inside.failure.is_none() || inside.messages.iter().any(|(_, it)| has_message(&it.nodes));
+                is_metadata && !matches!(inside.control, Some("commit" | "abort"))
+            });
+            sampled += usize::from(in_log || in_snapshot || batch.failure.is_none());
+            of_log += usize::from(in_log);
+            of_snapshot += usize::from(in_snapshot);
+        }
+        segment.at = batch.span.end;
+    }
+    Ok(match () {
+        () if sampled == 0 => Contents::Unknown,
+        // The others may be of a newer version.
+        () if 2 * of_log.max(of_snapshot) <= sampled => Contents::Data,
+        () if of_snapshot > of_log => Contents::Snapshot,
+        () => Contents::Metadata,
+    })
 }
 
-/// Shows the batches that a file has before the position `end`.
-pub(super) fn show_start(
-    path: &Path,
-    end: usize,
+fn has_message(nodes: &[Node]) -> bool {
+    nodes.iter().any(|node| matches!(node.value, Value::Message(_)) || has_message(node.parts()))
+}
+
+/// Shows the batches of a file.
+pub(super) fn show(
+    file: SegmentFile<'_>,
     aborted: Option<&[Aborted]>,
     contents: Contents,
     show_secrets: bool,
     printer: &mut Printer,
 ) -> io::Result<bool> {
-    let outcomes = TransactionOutcomes { aborted, ..TransactionOutcomes::read(path, end)? };
-    let mut segment = Segment::open(path, end)?;
+    let outcomes = TransactionOutcomes { aborted, ..TransactionOutcomes::read(file)? };
+    let mut segment = Segment::open(file)?;
+    let file_len = segment.file_len()?;
+    if segment.journal_end() > file_len {
+        printer.title(&format!("the records from byte {file_len} on are read from the journal"))?;
+    }
+    if contents == Contents::Unknown && !show_secrets && !segment.is_blank_from(0)? {
+        printer.omission(&format!(
+            "{}: its first batches are damaged, so it may be a metadata log, and its bytes are masked; if it is not, use --as segment",
+            file.path.display()
+        ));
+    }
     let mut is_whole = true;
     loop {
         let at = segment.at;
@@ -293,7 +372,7 @@ mod tests {
         file.as_file().write_all_at(&batch, 0)?;
         // Filler, which ends in the middle of the next batch.
         file.as_file().write_all_at(&[0xD6; 70], batch.len() as u64)?;
-        let mut segment = Segment::open(file.path(), usize::MAX)?;
+        let mut segment = Segment::open(SegmentFile::whole(file.path()))?;
         assert!(matches!(segment.next()?, SegmentItem::Batch(bytes) if bytes == batch));
         segment.at = batch.len();
         assert!(matches!(segment.next()?, SegmentItem::Blank(70)));

@@ -7,6 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use ottla_tier::{Ending, Manifest, ObjectEntry, ParsedObject, TRAILER_BYTES, TopicDescription, parse_page};
 
+use super::segment::SegmentFile;
 use super::{producers, read_small, read_whole, segment};
 use crate::contents::Contents;
 use crate::limits::OBJECT_BYTES_MAX;
@@ -30,15 +31,26 @@ pub(super) fn object(path: &Path, printer: &mut Printer) -> io::Result<bool> {
         Err(why) => {
             // Its batches may be whole all the same.
             let end = ObjectEntry::of_trailer(&file).map_or(file.len(), |entry| entry.bytes as usize);
-            segment::show_start(path, end, None, Contents::Data, false, printer)?;
+            segment::show(
+                SegmentFile { end, ..SegmentFile::whole(path) },
+                None,
+                Contents::Data,
+                false,
+                printer,
+            )?;
             printer.failure(end.min(file.len()), &format!("the object is damaged: {why}"), &[])?;
             return Ok(false);
         }
     };
     let ParsedObject { entry, footer, ending, batches } = &object;
     let aborted = footer.aborted(entry.start, entry.end);
-    let mut is_whole =
-        segment::show_start(path, batches.len(), Some(&aborted), Contents::Data, false, printer)?;
+    let mut is_whole = segment::show(
+        SegmentFile { end: batches.len(), ..SegmentFile::whole(path) },
+        Some(&aborted),
+        Contents::Data,
+        false,
+        printer,
+    )?;
     printer.progress(file.len() - batches.len());
     let mut rows = Rows { file: &file, printer };
     let (at, trailer_at) = (batches.len(), file.len() - TRAILER_BYTES);

@@ -94,6 +94,11 @@ impl<R: Read> Capture<R> {
         }
     }
 
+    /// Whether all input that has arrived is used up, so that the next read may wait.
+    pub(super) fn is_drained(&self) -> bool {
+        self.from.buffer().is_empty()
+    }
+
     /// Waits only for the bytes that the parser asks for: a pipe may pause after any block.
     fn next_block(&mut self) -> io::Result<Option<Packet>> {
         self.block.clear();

@@ -7,6 +7,7 @@ use ottla_protocol::frame::{FrameCodec, LENGTH_BYTES};
 use tokio_util::codec::Decoder;
 
 use super::Segment;
+use crate::frame::is_tls_record;
 use crate::limits::{EARLY_BYTES_MAX, EARLY_SEGMENTS_MAX, FRAME_BYTES_MAX};
 
 /// An item of a reassembled stream.
@@ -15,6 +16,8 @@ pub(super) enum StreamItem {
     Frame(Bytes, i64),
     /// Bytes that are missing, or are not frames.
     Unreadable(String),
+    /// TLS records instead of frames. Nothing follows.
+    Encrypted,
 }
 
 /// One direction of a connection.
@@ -38,12 +41,18 @@ pub(super) struct Reassembler {
     missing: u64,
     is_over: bool,
     is_unreadable: bool,
+    /// Whether the beginning of a frame has been found. Then bytes that look like TLS are part of a frame.
+    has_frames: bool,
 }
 
 impl Reassembler {
     /// Whether everything up to the last segment has been received.
     pub fn is_over(&self) -> bool {
         self.is_over && self.early.is_empty()
+    }
+
+    pub const fn has_frames(&self) -> bool {
+        self.has_frames
     }
 
     /// Adds a segment.
@@ -128,6 +137,10 @@ impl Reassembler {
                 "{missing} bytes are missing in the capture; going on at the next frame"
             )));
         }
+        if !self.has_frames && self.starts.iter().any(|start| is_tls_record(&self.buffer[*start..])) {
+            self.stop();
+            return Some(StreamItem::Encrypted);
+        }
         if self.is_unreadable || !self.is_in_step && !self.find_step(is_plausible) {
             return None;
         }
@@ -135,11 +148,20 @@ impl Reassembler {
             Ok(Some(frame)) => Some(StreamItem::Frame(frame, self.time_us)),
             Ok(None) => None,
             Err(error) => {
-                self.is_unreadable = true;
-                self.buffer = BytesMut::new();
+                self.stop();
                 Some(StreamItem::Unreadable(error.to_string()))
             }
         }
+    }
+
+    /// Ignores the rest of the stream.
+    fn stop(&mut self) {
+        *self = Self {
+            is_over: self.is_over,
+            has_frames: self.has_frames,
+            is_unreadable: true,
+            ..Self::default()
+        };
     }
 
     /// Searches for a frame that begins where a segment does. Drops bytes that cannot be one.
@@ -157,7 +179,7 @@ impl Reassembler {
                 i32::from_be_bytes(*length) >= 4 && u32::from_be_bytes(*length) as usize <= FRAME_BYTES_MAX;
             if fits && body.len() >= 4 && is_plausible(body) {
                 self.buffer.advance(start);
-                self.is_in_step = true;
+                (self.is_in_step, self.has_frames) = (true, true);
                 return true;
             }
             if fits && body.len() < 4 {

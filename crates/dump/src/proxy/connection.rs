@@ -2,20 +2,22 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ottla_protocol::frame::{FrameCodec, LENGTH_BYTES};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use ottla_transport::network::Stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_util::codec::Decoder;
 
 use super::addresses::{may_name_addresses, rewrite};
+use super::handshake::{Streams, establish};
 use super::routes::{AdvertisedAddress, Routes};
-use super::{Event, Shared, now_us};
-use crate::frame::{Api, Direction, request_api};
+use super::{Event, Shared, closed_by, lost, now_us};
+use crate::closing::{Closing, Party};
+use crate::frame::{Api, Direction, is_tls_record, request_api};
 use crate::limits::{FRAME_BYTES_MAX, OPEN_REQUESTS_MAX};
 use crate::session::RawFrame;
 
@@ -26,49 +28,90 @@ const READ_BYTES: usize = 64 << 10;
 const READ_BYTES_MIN: usize = 4 << 10;
 
 /// Requests whose responses may contain addresses, in order. Guards the queue; never held across an await.
-type PendingRequests = Arc<Mutex<VecDeque<(i32, Api)>>>;
+type PendingRequests = Mutex<VecDeque<(i32, Api)>>;
 
 /// One direction of a connection.
-struct Forwarder {
+struct Forwarder<'a> {
     id: u64,
     direction: Direction,
-    from: OwnedReadHalf,
-    to: OwnedWriteHalf,
-    shared: Arc<Shared>,
-    pending_requests: PendingRequests,
-    /// The address at which the client reached the proxy.
-    local: SocketAddr,
+    from: ReadHalf<Box<dyn Stream>>,
+    to: WriteHalf<Box<dyn Stream>>,
+    shared: &'a Arc<Shared>,
+    pending_requests: &'a PendingRequests,
+    /// The host at which the client is told to find the brokers.
+    host: &'a str,
+    closing: &'a OnceLock<Closing>,
+    /// Whether either direction has found TLS records.
+    is_encrypted: &'a AtomicBool,
 }
 
-/// Forwards in both directions until both have ended.
-pub(super) async fn run(id: u64, client: TcpStream, upstream: &str, shared: &Arc<Shared>) -> io::Result<()> {
-    // The command only logs errors by default, and JSON output has no line for a connection without frames.
-    let broker = TcpStream::connect(upstream).await.inspect_err(|error| {
-        tracing::error!(upstream, %error, "cannot connect to the broker: closing the client's connection");
-    })?;
-    client.set_nodelay(true)?;
-    broker.set_nodelay(true)?;
-    let local = client.local_addr()?;
-    let pending_requests = PendingRequests::default();
-    let (client_from, client_to) = client.into_split();
-    let (broker_from, broker_to) = broker.into_split();
-    let forwarder = |direction, from, to| {
-        let (shared, pending_requests) = (shared.clone(), pending_requests.clone());
-        Forwarder { id, direction, from, to, shared, pending_requests, local }
+/// Forwards in both directions until both have ended. The first end is stored in `closing`.
+pub(super) async fn run(
+    id: u64,
+    client: TcpStream,
+    upstream: &str,
+    shared: &Arc<Shared>,
+    closing: &OnceLock<Closing>,
+) {
+    let Streams { client, broker, host } = match Box::pin(establish(client, upstream, shared)).await {
+        Ok(streams) => streams,
+        Err(failure) => {
+            closing.get_or_init(|| failure);
+            return;
+        }
+    };
+    let (pending_requests, host) = (&PendingRequests::default(), host.as_str());
+    let is_encrypted = &AtomicBool::new(false);
+    let (client_from, client_to) = tokio::io::split(client);
+    let (broker_from, broker_to) = tokio::io::split(broker);
+    let forwarder = |direction, from, to| Forwarder {
+        id,
+        direction,
+        from,
+        to,
+        shared,
+        pending_requests,
+        host,
+        closing,
+        is_encrypted,
     };
     let requests = forwarder(Direction::Request, client_from, broker_to);
     let responses = forwarder(Direction::Response, broker_from, client_to);
-    let (up, down) = tokio::join!(requests.run(), responses.run());
-    up.and(down)
+    tokio::join!(requests.run(Party::Broker), responses.run(Party::Client));
 }
 
-impl Forwarder {
+impl Forwarder<'_> {
     /// Forwards until the sender closes its side, then closes that of the receiver.
-    async fn run(mut self) -> io::Result<()> {
-        let passed = self.frames().await;
+    async fn run(mut self, receiver: Party) {
+        // The system reports a reset only once. The other direction sees any other end of the receiver, and its TLS alert.
+        if let Err(error) = self.frames().await
+            && error.kind() == io::ErrorKind::ConnectionReset
+        {
+            self.closing.get_or_init(|| lost(receiver, &error));
+        }
         // The receiver may already be gone.
         drop(self.to.shutdown().await);
-        passed
+    }
+
+    /// Reads more bytes; false at the end of the stream.
+    async fn read(&mut self, buffer: &mut BytesMut) -> bool {
+        let sender = Party::sending(self.direction);
+        let closing = match self.from.read_buf(buffer).await {
+            Ok(1..) => return true,
+            Ok(0) => closed_by(sender),
+            Err(error) => lost(sender, &error),
+        };
+        if let Some(error) = &closing.error {
+            tracing::error!("the connection to the {} failed: {error}", sender.name());
+        }
+        self.closing.get_or_init(|| closing);
+        false
+    }
+
+    /// Writes and flushes, since TLS buffers what the socket does not take at once.
+    async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.to.write_all(bytes).await?;
+        self.to.flush().await
     }
 
     async fn frames(&mut self) -> io::Result<()> {
@@ -79,9 +122,15 @@ impl Forwarder {
             let next = match codec.decode(&mut buffer) {
                 Ok(next) => next,
                 Err(error) => {
-                    let (direction, why) = (self.direction, error.to_string());
-                    self.shared.tell(Event::Unreadable { connection: self.id, direction, why }).await;
-                    return self.raw(&buffer[passed..]).await;
+                    let (connection, direction) = (self.id, self.direction);
+                    if !is_tls_record(&buffer) {
+                        self.shared
+                            .tell(Event::Unreadable { connection, direction, why: error.to_string() })
+                            .await;
+                    } else if !self.is_encrypted.swap(true, Ordering::Relaxed) {
+                        self.shared.tell(Event::Encrypted { connection, direction }).await;
+                    }
+                    return self.raw(buffer.split_off(passed)).await;
                 }
             };
             match next {
@@ -92,15 +141,15 @@ impl Forwarder {
                 None => {
                     // Requests are forwarded as they arrive, since nothing in them is replaced.
                     if self.direction == Direction::Request {
-                        self.to.write_all(&buffer[passed..]).await?;
+                        self.write(&buffer[passed..]).await?;
                         passed = buffer.len();
                     }
                     // For an incomplete frame the codec has already reserved space.
                     if buffer.len() < LENGTH_BYTES && buffer.capacity() - buffer.len() < READ_BYTES_MIN {
                         buffer.reserve(READ_BYTES);
                     }
-                    if self.from.read_buf(&mut buffer).await? == 0 {
-                        return self.to.write_all(&buffer[passed..]).await;
+                    if !self.read(&mut buffer).await {
+                        return self.write(&buffer[passed..]).await;
                     }
                 }
             }
@@ -140,12 +189,12 @@ impl Forwarder {
             let mut whole = BytesMut::with_capacity(LENGTH_BYTES + frame.len());
             whole.put_u32(length);
             whole.extend_from_slice(frame);
-            return self.to.write_all(&whole[passed..]).await;
+            return self.write(&whole[passed..]).await;
         }
         if passed < LENGTH_BYTES {
-            self.to.write_all(&length.to_be_bytes()[passed..]).await?;
+            self.write(&length.to_be_bytes()[passed..]).await?;
         }
-        self.to.write_all(&frame[passed.saturating_sub(LENGTH_BYTES)..]).await
+        self.write(&frame[passed.saturating_sub(LENGTH_BYTES)..]).await
     }
 
     /// Stores a request whose response may contain addresses.
@@ -169,9 +218,8 @@ impl Forwarder {
     }
 
     fn rewritten(&self, api: Api, frame: &Bytes) -> Option<Bytes> {
-        let host = self.shared.routes.host(self.local);
-        rewrite(api, frame, |address: &AdvertisedAddress| match Routes::port(&self.shared, address) {
-            Ok(port) => Some((host.clone(), port)),
+        rewrite(api, frame, |address: &AdvertisedAddress| match Routes::port(self.shared, address) {
+            Ok(port) => Some((self.host.to_owned(), port)),
             Err(error) => {
                 let (name, port) = address;
                 tracing::error!(host = name, port, %error, "cannot listen for a broker: clients will bypass the proxy");
@@ -181,8 +229,14 @@ impl Forwarder {
     }
 
     /// Forwards bytes that are not frames.
-    async fn raw(&mut self, first: &[u8]) -> io::Result<()> {
-        self.to.write_all(first).await?;
-        tokio::io::copy(&mut self.from, &mut self.to).await.map(drop)
+    async fn raw(&mut self, mut buffer: BytesMut) -> io::Result<()> {
+        loop {
+            self.write(&buffer).await?;
+            buffer.clear();
+            buffer.reserve(READ_BYTES);
+            if !self.read(&mut buffer).await {
+                return Ok(());
+            }
+        }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::net::TcpListener;
 
-use super::{Shared, accept};
+use super::{ProxyOptions, Shared, accept};
 use crate::limits::PROXY_ROUTES_MAX;
 
 /// The address that a broker advertises.
@@ -17,19 +17,34 @@ pub(super) type AdvertisedAddress = (String, u16);
 pub(super) struct Routes {
     ip: IpAddr,
     advertised_host: Option<String>,
+    /// The host of the listening address, if it is a name.
+    listen_name: Option<String>,
     /// Guards the map; never held across an await.
     ports: Mutex<BTreeMap<AdvertisedAddress, u16>>,
 }
 
 impl Routes {
-    pub fn new(local: SocketAddr, upstream: &str, advertised_host: Option<String>) -> Self {
-        let first = split(upstream).map(|address| (address, local.port()));
-        Self { ip: local.ip(), advertised_host, ports: Mutex::new(first.into_iter().collect()) }
+    pub fn new(local: SocketAddr, options: &ProxyOptions) -> Self {
+        let first = split(&options.upstream).map(|address| (address, local.port()));
+        Self {
+            ip: local.ip(),
+            advertised_host: options.advertised_host.clone(),
+            listen_name: split(&options.listen)
+                .map(|(host, _)| host)
+                .filter(|host| host.parse::<IpAddr>().is_err()),
+            ports: Mutex::new(first.into_iter().collect()),
+        }
     }
 
     /// The host that is sent to a client which reached the proxy at `local`.
     pub fn host(&self, local: SocketAddr) -> String {
         self.advertised_host.clone().unwrap_or_else(|| local.ip().to_canonical().to_string())
+    }
+
+    /// The same for a client with TLS, which compares the host with the certificate. `requested` is the name in its handshake.
+    pub fn tls_host(&self, local: SocketAddr, requested: Option<&str>) -> String {
+        let name = self.advertised_host.as_deref().or(requested).or(self.listen_name.as_deref());
+        name.map_or_else(|| self.host(local), str::to_owned)
     }
 
     fn known(&self, address: &AdvertisedAddress) -> Option<u16> {
@@ -66,7 +81,7 @@ fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
-fn split(address: &str) -> Option<AdvertisedAddress> {
+pub(super) fn split(address: &str) -> Option<AdvertisedAddress> {
     let (host, port) = address.rsplit_once(':')?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     Some((host.to_owned(), port.parse().ok()?))

@@ -5,12 +5,18 @@ use std::time::Duration;
 
 use super::{Event, Events};
 use crate::file::FrameWriter;
+use crate::frame::Direction;
 use crate::printer::Printer;
 use crate::session::Sessions;
 
 /// How long events are collected before they are shown. Showing each one immediately would take processor time from
 /// client and broker during a round trip, and cost the proxy a wake-up per event.
 const GATHER: Duration = Duration::from_millis(20);
+
+const ENCRYPTED_CLIENT: &str = "a client uses TLS, so its connection is forwarded without being decoded; give the proxy a certificate with \
+    --listen-certificate, or turn off TLS in the client";
+const ENCRYPTED_BROKER: &str =
+    "the broker responds with TLS; the proxy can decode its connections only with --tls or --ca FILE";
 
 /// Shows the events of a proxy until they end; blocks. Flushes the output whenever there are no more events.
 ///
@@ -42,25 +48,26 @@ fn show_one(
     recording: &mut Option<FrameWriter<BufWriter<std::fs::File>>>,
 ) -> io::Result<()> {
     match event {
-        Event::Opened { connection, client, upstream } => {
-            printer.title(&format!("c{connection} {client} connects to {upstream}\n"))
-        }
+        Event::Opened { connection, client, upstream } => sessions.open(connection, client, upstream),
         Event::Frame { raw, permit } => {
             if let Some(recording) = recording {
                 recording.write(&raw)?;
             }
-            let shown = sessions.decode(raw).map_or(Ok(()), |frame| printer.frame(&frame));
+            sessions.show(raw, printer)?;
             drop(permit);
-            shown
         }
-        Event::Unreadable { connection, direction, why } => printer.unreadable(connection, direction, &why),
-        Event::Closed { connection, why } => {
-            sessions.close(connection);
-            if let Some(why) = &why {
-                tracing::warn!(connection, why, "connection lost");
+        Event::Unreadable { connection, direction, why } => {
+            sessions.unreadable(connection, direction, &why, printer)?;
+        }
+        Event::Encrypted { connection, direction } => {
+            if sessions.unreadable(connection, direction, "they are encrypted with TLS", printer)? {
+                printer.omission(match direction {
+                    Direction::Request => ENCRYPTED_CLIENT,
+                    Direction::Response => ENCRYPTED_BROKER,
+                });
             }
-            let why = why.map_or(String::new(), |why| format!(": {why}"));
-            printer.title(&format!("c{connection} ends{why}\n"))
         }
+        Event::Closed { connection, closing } => sessions.close(connection, Some(&closing), printer)?,
     }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use ottla_dump::filter::Filter;
+use ottla_dump::filter::{ErrorFilter, Filter};
 use ottla_dump::frame::Direction;
 use ottla_dump::limits::CONNECTIONS_MAX;
 use ottla_dump::pcap::{Capture, StreamFollower, segment};
@@ -11,11 +11,12 @@ use ottla_dump::printer::Format;
 use ottla_dump::session::Sessions;
 use serde_json::Value;
 
-use crate::support::{printer, recorded};
+use crate::support::{CapturedOutput, printer, recorded, request};
 
 const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
 const FIN: u8 = 0x01;
+const RST: u8 = 0x04;
 
 /// One side of a connection that is being captured.
 struct Endpoint {
@@ -88,11 +89,16 @@ fn pcapng(packets: &[Vec<u8>]) -> Vec<u8> {
     out
 }
 
+fn follow_as(format: Format, filter: Filter, capture: &[u8], ports: &[u16]) -> (bool, CapturedOutput) {
+    let (mut printer, output) = printer(format);
+    let sessions = Sessions::new(filter, false);
+    (StreamFollower::new(sessions, ports.to_vec(), &mut printer).follow(capture).unwrap(), output)
+}
+
+/// Whether everything was decoded, and the rows other than closings.
 fn follow(capture: &[u8], ports: &[u16]) -> (bool, Vec<Value>) {
-    let (mut printer, output) = printer(Format::Json);
-    let sessions = Sessions::new(Filter::default(), false);
-    let is_whole = StreamFollower::new(sessions, ports.to_vec(), &mut printer).follow(capture).unwrap();
-    (is_whole, output.rows())
+    let (is_whole, output) = follow_as(Format::Json, Filter::default(), capture, ports);
+    (is_whole, output.rows().into_iter().filter(|row| row["direction"] != "closed").collect())
 }
 
 /// The connection of the recorded session that is used.
@@ -298,4 +304,86 @@ fn each_section_has_its_byte_order_and_interfaces() {
     let packets = std::iter::from_fn(|| capture.next_packet().unwrap());
     let read: Vec<_> = packets.map(|packet| (packet.link, packet.time_us, packet.bytes.to_vec())).collect();
     assert_eq!(read, [(113, 77, vec![7, 8, 9]), (113, 0, vec![5, 6]), (1, 1_700_000_000_000_000, vec![4])]);
+}
+
+/// A capture of one connection. Each packet has its direction, flags and payload.
+fn conversation(packets: &[(Direction, u8, &[u8])]) -> Vec<u8> {
+    let (mut client, mut broker) = sides();
+    pcap(&Vec::from_iter(packets.iter().map(|(direction, flags, payload)| match direction {
+        Direction::Request => packet(&mut client, &broker, *flags, payload),
+        Direction::Response => packet(&mut broker, &client, *flags, payload),
+    })))
+}
+
+fn api_versions() -> Vec<u8> {
+    [&[0, 0, 0, 11], &request(18, 0, 1, false, &[])[..]].concat()
+}
+
+#[test]
+fn the_first_fin_or_reset_is_shown_with_its_sender() {
+    use Direction::{Request, Response};
+    let asked = api_versions();
+    for (ends, expected) in [
+        (&[(Response, RST)][..], "reset by the broker"),
+        (&[(Request, RST)], "reset by the client"),
+        (&[(Response, FIN), (Request, FIN)], "closed by the broker"),
+        (&[(Request, FIN), (Request, RST)], "closed by the client"),
+        (&[(Response, FIN)], "closed by the broker"),
+    ] {
+        let ends = ends.iter().map(|(direction, flags)| (*direction, flags | ACK, &[][..]));
+        let capture = conversation(&Vec::from_iter([(Request, ACK, &asked[..])].into_iter().chain(ends)));
+        let (is_whole, output) = follow_as(Format::Brief, Filter::default(), &capture, &[]);
+        let words = Vec::from_iter(
+            output.text().lines().map(|line| Vec::from_iter(line.split_whitespace()).join(" ")),
+        );
+        let start = "2023-11-14T22:13:20.000Z c1 t";
+        let lines = [
+            "# c1 is from 10.0.0.1:40000 to 10.0.0.2:9092".to_owned(),
+            format!("{start} ApiVersions v0 (no response)"),
+            format!("{start} {expected} with 1 unanswered request"),
+        ];
+        assert!(is_whole);
+        assert_eq!(words, lines);
+        let shown = |filter| follow_as(Format::Json, filter, &capture, &[]).1.rows();
+        assert_eq!(shown(Filter::default())[1]["direction"], "closed");
+        assert_eq!(shown(Filter { apis: [0].into(), ..Filter::default() }).len(), 0);
+        let errors = shown(Filter { errors: Some(ErrorFilter::Any), ..Filter::default() });
+        assert_eq!(errors.len(), usize::from(expected != "closed by the client"));
+    }
+}
+
+#[test]
+fn encrypted_connections_are_named_and_are_a_failure() {
+    use Direction::{Request, Response};
+    let (hello, data, alert) = (
+        &b"\x16\x03\x01\x00\x02hi"[..],
+        &b"\x17\x03\x03\x00\x02hi"[..],
+        &b"\x15\x03\x03\x00\x02\x02\x32"[..],
+    );
+    let asked = api_versions();
+    for packets in [
+        &[(Request, SYN, &[][..]), (Request, ACK, hello), (Response, ACK, data), (Request, ACK, data)][..],
+        // The capture begins within a record.
+        &[(Response, ACK, &[0xaa; 30]), (Response, ACK, data)],
+        // A client without TLS at a listener with TLS.
+        &[(Request, ACK, &asked), (Response, ACK, alert)],
+    ] {
+        for ports in [&[][..], &[9092]] {
+            let (is_whole, output) =
+                follow_as(Format::Brief, Filter::default(), &conversation(packets), ports);
+            assert!(!is_whole);
+            assert_eq!(output.text().matches("encrypted with TLS").count(), 1, "{}", output.text());
+            assert!(output.omissions()[0].contains("ottla dump proxy"));
+        }
+    }
+    let (is_whole, output) =
+        follow_as(Format::Brief, Filter::default(), &conversation(&[(Request, ACK, &[0xaa; 30])]), &[]);
+    assert!(!is_whole && output.omissions()[0].contains("no complete Kafka frame"));
+}
+
+#[test]
+fn a_reset_within_the_first_request_is_shown() {
+    let capture =
+        conversation(&[(Direction::Request, ACK, &api_versions()[..10]), (Direction::Response, RST, &[])]);
+    assert_eq!(follow_as(Format::Json, Filter::default(), &capture, &[]).1.rows()[0]["by"], "broker");
 }

@@ -1,9 +1,10 @@
-//! Notices about records in a journal. The broker's reader must come to the same result on every file.
+//! Records in a journal. The broker's reader must come to the same result on every file.
 
 use std::fs;
 use std::path::Path;
 
-use ottla_dump::file::{JournalNotice, journal_notices};
+use ottla_dump::file::{FileOptions, JournalNotice, Journaled, show};
+use ottla_dump::printer::Format;
 use ottla_protocol::ids::{BrokerId, Uuid};
 use ottla_protocol::records::{BatchHeader, Builder, Compression, HEADER_BYTES};
 use ottla_storage::descriptors::Descriptors;
@@ -15,6 +16,8 @@ use ottla_storage::journal::{JournalContents, JournalLimits};
 use ottla_storage::log::{Acknowledged, JournalWrite, Log, LogConfig, OpenFrom};
 use ottla_storage::meta::PartitionMetadata;
 use tempfile::TempDir;
+
+use crate::support::printer;
 
 const FILE_PREFIX: &str = ".ottla-journal-";
 const MARKER: &str = "journal-in-use";
@@ -56,7 +59,7 @@ fn file_after(previous_end: u64, salt: &[u8], version: u8, frames: &[(u64, Vec<u
 }
 
 /// The files are numbered from 9 on. The only segment is `FIRST`, with 10 bytes.
-fn notices(files: &[&[u8]], path: &str) -> Vec<JournalNotice> {
+fn read(files: &[&[u8]], path: &str) -> (Vec<u64>, Vec<JournalNotice>) {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir(directory.path().join("t-0")).unwrap();
     fs::write(directory.path().join(FIRST), [0; 10]).unwrap();
@@ -64,20 +67,30 @@ fn notices(files: &[&[u8]], path: &str) -> Vec<JournalNotice> {
         fs::write(directory.path().join(format!("{FILE_PREFIX}{number}")), bytes).unwrap();
     }
     assert_readers_agree(directory.path(), "hand-made frames");
-    journal_notices(&[directory.path().join(path)])
+    missing_bytes(&directory.path().join(path))
+}
+
+/// How many bytes the journal adds to each segment that the path names, if any.
+fn missing_bytes(path: &Path) -> (Vec<u64>, Vec<JournalNotice>) {
+    let (journaled, files, notices) = Journaled::read(&[path.to_owned()]);
+    let size = |file: &Path| file.metadata().map_or(0, |metadata| metadata.len());
+    let missing = files.iter().filter_map(|file| journaled.end(file)?.checked_sub(size(file)));
+    (missing.filter(|bytes| *bytes > 0).collect(), notices)
+}
+
+fn notices(files: &[&[u8]], path: &str) -> Vec<JournalNotice> {
+    read(files, path).1
 }
 
 #[track_caller]
 fn check(files: &[&[u8]], path: &str, missing_bytes: &[u64]) {
-    let found = notices(files, path).into_iter().map(|notice| match notice {
-        JournalNotice::HasMore { bytes, .. } => bytes,
-        JournalNotice::Unreadable { why, .. } => panic!("{why}"),
-    });
-    assert_eq!(found.collect::<Vec<_>>(), missing_bytes);
+    let (found, notices) = read(files, path);
+    assert!(notices.iter().all(|notice| matches!(notice, JournalNotice::Unnamed { .. })), "{notices:?}");
+    assert_eq!(found, missing_bytes);
 }
 
 #[test]
-fn only_short_and_missing_segments_are_reported() {
+fn only_short_and_missing_segments_are_completed() {
     for version in [0, 1] {
         let later = [records("new-1", 0, 0, 20_000), records("t-0", 0, 10, 5), records("t-0", 4, 0, 6)];
         let frames = [(9, records("t-0", 0, 0, 10)), (9, later.concat())];
@@ -86,7 +99,7 @@ fn only_short_and_missing_segments_are_reported() {
         check(&[&journal], FIRST, &[5]);
         check(&[&journal], "t-0", &[5, 6]);
         check(&[&journal], "t-0/00000000000000000000.index", &[]);
-        for path in ["new-1", "new-1/*.log", "new-1/00000000000000000000.log"] {
+        for path in ["new-1", "new-1/*.log", "new-*/*.log", "new-1/00000000000000000000.log"] {
             check(&[&journal], path, &[20_000]);
         }
     }
@@ -150,17 +163,11 @@ fn invalid_entries_are_damage() {
 fn assert_readers_agree(directory: &Path, case: &str) -> Option<u64> {
     let segment = directory.join(FIRST);
     let size = segment.metadata().map_or(0, |metadata| metadata.len());
-    let by_broker = JournalContents::read_in_use(&RealFiles, directory).map(|contents| {
-        // No journal in these tests reaches beyond this position.
-        let last = (size..256).rfind(|position| contents.covers(&segment, *position));
-        last.map_or(0, |last| last + 1 - size)
-    });
-    let notices = journal_notices(&[segment]);
-    let by_dump = match notices.first() {
-        None => Some(0),
-        Some(JournalNotice::HasMore { bytes, .. }) => Some(*bytes),
-        Some(JournalNotice::Unreadable { .. }) => None,
-    };
+    let by_broker = JournalContents::read_in_use(&RealFiles, directory)
+        .map(|contents| (size..).take_while(|position| contents.covers(&segment, *position)).count() as u64);
+    let (missing, notices) = missing_bytes(&segment);
+    let is_readable = !notices.iter().any(|notice| matches!(notice, JournalNotice::Unreadable { .. }));
+    let by_dump = is_readable.then(|| missing.iter().sum());
     assert_eq!(by_dump.as_ref(), by_broker.as_ref().ok(), "{case}: {notices:?}, {by_broker:?}");
     by_dump
 }
@@ -278,4 +285,44 @@ fn readers_agree_on_torn_and_damaged_journals() {
             assert!(outcomes.contains(&None) && outcomes.contains(&Some(torn)));
         }
     }
+}
+
+#[test]
+fn records_of_the_journal_are_shown_with_their_segment() {
+    let (directory, all) = written_by_storage(2, 4096, 3);
+    let segment = directory.path().join(FIRST);
+    let offsets = |path: &Path| {
+        let (journaled, files, notices) = Journaled::read(&[path.to_owned()]);
+        assert!(notices.is_empty() && files == [segment.clone()], "{notices:?}, {files:?}");
+        let (mut printer, output) = printer(Format::Json);
+        assert!(show(&segment, &FileOptions { journaled, ..FileOptions::default() }, &mut printer).unwrap());
+        Vec::from_iter(output.rows().iter().map(|row| row["offset"].as_i64().unwrap()))
+    };
+    assert_eq!(offsets(&segment), [0, 1, 2], "without a directory");
+    assert_eq!(offsets(&directory.path().join("t-*/*.log")), [0, 1, 2]);
+    fs::create_dir(segment.parent().unwrap()).unwrap();
+    for stale in [vec![], vec![0; 70], vec![0xD6; 2 * all as usize]] {
+        fs::write(&segment, stale).unwrap();
+        assert_eq!(offsets(&segment), [0, 1, 2]);
+    }
+    fs::write(
+        segment.with_file_name("partition.metadata"),
+        PartitionMetadata { topic_id: Uuid([8; 16]) }.encode(),
+    )
+    .unwrap();
+    let (journaled, _, notices) = Journaled::read(std::slice::from_ref(&segment));
+    assert!(journaled.end(&segment).is_none() && notices[0].to_string().contains("another topic"));
+}
+
+#[test]
+fn records_that_are_left_out_are_reported() {
+    let said = |entry| {
+        Vec::from_iter(notices(&[&file(1, &[(9, entry)])], FIRST).iter().map(ToString::to_string)).concat()
+    };
+    assert!(said(records("t-0", 0, 11, 5)).ends_with("missing from byte 10 on"));
+    assert!(
+        said(records("t-1", 0, 0, 5))
+            .starts_with("the records of 1 further partition of t are only in the journal")
+    );
+    assert_eq!(said(records("other-1", 0, 0, 5)), "");
 }

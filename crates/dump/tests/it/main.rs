@@ -4,12 +4,14 @@
 #![allow(clippy::print_stdout, reason = "counts belong to the tests")]
 
 mod captures;
+mod exchanges;
 mod files;
 mod golden;
 mod groups;
 mod hostile;
 mod journal;
 mod proxy;
+mod proxy_tls;
 mod secrets;
 mod sessions;
 mod support;
@@ -18,6 +20,9 @@ mod texts;
 mod tiered;
 mod transactions;
 
+#[path = "../../../transport/tests/it/certificates.rs"]
+#[allow(dead_code, reason = "the transport's tests use more of it")]
+mod certificates;
 #[path = "../../../protocol/tests/it/codec/filler.rs"]
 #[allow(dead_code, reason = "the codec's tests use more of it")]
 mod filler;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_dump::filter::Filter;
 use ottla_dump::printer::Format;
-use ottla_dump::proxy::{Proxy, ProxyOptions, show};
+use ottla_dump::proxy::{Proxy, ProxyOptions, ProxyTls, show};
 use ottla_dump::session::Sessions;
 use ottla_protocol::generated::fetch::{FetchResponse, NodeEndpoint};
 use ottla_protocol::generated::find_coordinator::FindCoordinatorResponse;
@@ -19,18 +19,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::{CapturedOutput, printer, request};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+pub const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A running proxy, and its output.
-struct RunningProxy {
-    address: SocketAddr,
+pub struct RunningProxy {
+    pub address: SocketAddr,
     stop: CancellationToken,
-    output: CapturedOutput,
+    pub output: CapturedOutput,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl RunningProxy {
     fn start(upstream: SocketAddr) -> Self {
+        Self::with_tls(upstream, ProxyTls::default())
+    }
+
+    pub fn with_tls(upstream: SocketAddr, tls: ProxyTls) -> Self {
         let stop = CancellationToken::new();
         let (printer, output) = printer(Format::Json);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
@@ -38,6 +42,8 @@ impl RunningProxy {
             listen: "127.0.0.1:0".to_owned(),
             upstream: upstream.to_string(),
             advertised_host: None,
+            tls,
+            timeout: PATIENCE,
         };
         let (proxy, events) = runtime.block_on(Proxy::bind(options, stop.clone())).unwrap();
         let address = proxy.local_addr().unwrap();
@@ -47,8 +53,13 @@ impl RunningProxy {
         Self { address, stop, output, threads: vec![served, shown] }
     }
 
-    /// Stops the proxy, and returns all rows of its output.
+    /// Stops the proxy, and returns the rows of its frames.
     fn stop(self) -> Vec<Value> {
+        self.finish().into_iter().filter(|row| row["direction"] != "closed").collect()
+    }
+
+    /// Stops the proxy, and returns all rows of its output.
+    pub fn finish(self) -> Vec<Value> {
         self.stop.cancel();
         self.threads.into_iter().for_each(|thread| thread.join().unwrap());
         self.output.rows()
@@ -101,7 +112,7 @@ fn with_header(request: &Bytes, flexible: bool, body: &[u8]) -> Option<Bytes> {
     Some(request[4..8].iter().copied().chain(tags).chain(body.iter().copied()).collect())
 }
 
-fn metadata(brokers: &[(&str, u16)]) -> MetadataResponse {
+pub fn metadata(brokers: &[(&str, u16)]) -> MetadataResponse {
     let mut id = 0;
     let one = |(host, port): &(&str, u16)| {
         id += 1;
@@ -195,7 +206,7 @@ fn what_is_not_kafka_passes_unchanged() {
         let proxy = RunningProxy::start(address);
         move || {
             let mut client = connect(proxy.address);
-            // The beginning of a TLS handshake, followed by enough bytes for many reads.
+            // A negative length, followed by enough bytes for many reads.
             let sent: Vec<u8> =
                 [0x90, 0x03, 0x01, 0x02, 0x00].into_iter().chain((0..300_000u32).map(|i| i as u8)).collect();
             let reader = std::thread::spawn({
@@ -243,4 +254,39 @@ fn frames_of_every_size_and_cut_arrive_as_they_were_sent() {
     let rows = proxy.stop();
     assert_eq!(rows.len(), 2 * sent.len());
     assert!(rows.iter().all(|row| row["error"].as_str().unwrap().contains("versions")));
+}
+
+#[test]
+fn the_party_that_ends_a_connection_first_is_named() {
+    for (by, is_reset) in
+        [("client", false), ("client", true), ("broker", false), ("broker", true), ("proxy", false)]
+    {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let proxy = RunningProxy::start(listener.local_addr().unwrap());
+        let mut client = connect(proxy.address);
+        let (mut broker, _) = listener.accept().unwrap();
+        broker.set_read_timeout(Some(PATIENCE)).unwrap();
+        for id in [1, 2] {
+            write_frame(&mut client, &request(18, 0, id, false, &[]));
+        }
+        read_frame(&mut broker);
+        write_frame(&mut broker, &[0, 0, 0, 1, 0, 0, 0, 0, 0, 0]);
+        // Closing a socket with unread bytes resets its connection.
+        for (party, stream) in [("client", &mut client), ("broker", &mut broker)] {
+            if is_reset && party == by {
+                stream.peek(&mut [0]).unwrap();
+            } else {
+                read_frame(stream);
+            }
+        }
+        if by != "proxy" {
+            let (first, mut other) = if by == "client" { (client, broker) } else { (broker, client) };
+            drop(first);
+            assert_eq!(other.read(&mut [0]).unwrap(), 0);
+        }
+        let rows = proxy.finish();
+        let closing = rows.last().unwrap();
+        let found = ["direction", "by", "reset", "unanswered", "client_id"].map(|key| closing[key].clone());
+        assert_eq!(Value::from(found.to_vec()), serde_json::json!(["closed", by, is_reset, 1, "t"]));
+    }
 }

@@ -16,7 +16,7 @@ use ottla_protocol::generated::raft_snapshot::RaftSnapshotRequest;
 use ottla_protocol::generated::records::{RaftLogEntry, UserScramCredentialRecord};
 use ottla_protocol::wire::Message;
 
-use crate::support::{printer, raw_frame, request};
+use crate::support::{file_rows, printer, raw_frame, request};
 
 const SECRET: &str = "correct-horse";
 const FORMATS: [Format; 3] = [Format::Json, Format::Text { hex: false }, Format::Text { hex: true }];
@@ -196,10 +196,16 @@ fn batch(key: Option<&[u8]>, value: &[u8]) -> Vec<u8> {
     builder.finish().unwrap()
 }
 
-/// Shows a file in the metadata log's directory. `is_known` is whether the output must mention alice.
+/// Shows a file in the metadata log's directory and in others. `is_known` is whether the output must mention alice.
 fn check_file(name: &str, content: &[u8], is_whole: bool, is_known: bool) {
+    for directory in ["__cluster_metadata-0", "report", "bug-1234", "__consumer_offsets-0"] {
+        check_path(&format!("{directory}/{name}"), content, is_whole, is_known);
+    }
+}
+
+fn check_path(name: &str, content: &[u8], is_whole: bool, is_known: bool) {
     let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("__cluster_metadata-0").join(name);
+    let path = directory.path().join(name);
     std::fs::create_dir(path.parent().unwrap()).unwrap();
     std::fs::write(&path, content).unwrap();
     for format in FORMATS {
@@ -227,6 +233,23 @@ fn credentials_in_the_metadata_log_and_its_snapshots() {
     let payload = vec![credential().into(), unknown.into()];
     let entry = RaftLogEntry { kind: 1, payload, ..Default::default() };
     check_file(LOG, &batch(Some(&[0, 0]), &entry.encode(0).unwrap()), false, true);
+}
+
+#[test]
+fn a_renamed_metadata_log_is_recognized() {
+    let entry = RaftLogEntry { kind: 1, payload: vec![credential().into()], ..Default::default() };
+    for log in [batch(None, &credential()), batch(Some(&[0, 0]), &entry.encode(0).unwrap())] {
+        for name in ["metadata.bak", "a.checkpoint", "a-checkpoint", "a.index", "a.properties"] {
+            check_path(&format!("report/{name}"), &log, true, true);
+        }
+    }
+}
+
+#[test]
+fn data_with_a_record_that_resembles_metadata_stays_data() {
+    let file = tempfile::NamedTempFile::with_suffix(".log").unwrap();
+    std::fs::write(&file, [batch(None, &[1, 20, 0, 0]), batch(None, b"order")].concat()).unwrap();
+    assert!(file_rows(file.path()).iter().all(|row| row["value"].is_string()));
 }
 
 #[test]

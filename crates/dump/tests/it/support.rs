@@ -15,7 +15,7 @@ use serde_json::Value;
 
 /// Output that is kept in memory.
 #[derive(Clone, Default)]
-pub struct CapturedOutput(Arc<Mutex<Vec<u8>>>);
+pub struct CapturedOutput(Arc<Mutex<Vec<u8>>>, Arc<Mutex<Vec<String>>>);
 
 impl Write for CapturedOutput {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -33,6 +33,10 @@ impl CapturedOutput {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 
+    pub fn omissions(&self) -> Vec<String> {
+        self.1.lock().unwrap().clone()
+    }
+
     pub fn rows(&self) -> Vec<Value> {
         self.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
@@ -41,7 +45,9 @@ impl CapturedOutput {
 /// A printer, and its output.
 pub fn printer(format: Format) -> (Printer, CapturedOutput) {
     let output = CapturedOutput::default();
-    (Printer::new(format, Box::new(output.clone())), output)
+    let omissions = output.1.clone();
+    let printer = Printer::new(format, Box::new(output.clone()));
+    (printer.with_omissions(move |text| omissions.lock().unwrap().push(text.to_owned())), output)
 }
 
 /// The rows of a file as JSON. The whole file must decode.

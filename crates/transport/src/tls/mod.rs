@@ -3,6 +3,7 @@
 //!
 //! A server's listener uses the [`ServerTls`] in its options, a client the [`ClientTls`] in its options.
 
+mod acceptor;
 mod client;
 mod directory;
 mod explain;
@@ -22,6 +23,7 @@ mod server;
 mod store;
 mod trust;
 
+pub use acceptor::Acceptor;
 pub use client::{ClientTls, https_config};
 pub use explain::explain;
 #[cfg(feature = "server")]

@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use rustls::ServerConfig;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::sign::SingleCertAndKey;
 
+use super::acceptor::{no_keys, server_config};
 use super::principal::{distinguished_name, expiry};
 use super::rejection::{Unmapped, with_rejected_subject};
 use super::reload::Reloaded;
-use super::trust::{Clients, names_a_host};
+use super::trust::names_a_host;
 use super::{ClientAuth, PrincipalRules, TlsError, TlsOptions, explain};
 use crate::server::ConnectionInfo;
 
@@ -170,8 +169,7 @@ fn without_unused_trust(mut options: TlsOptions) -> TlsOptions {
 }
 
 fn make(options: &TlsOptions) -> Result<TlsMaterial, TlsError> {
-    let keys = options.keys.as_ref();
-    let keys = keys.ok_or_else(|| TlsError::Options("TLS needs a key and a certificate".to_owned()))?;
+    let keys = options.keys.as_ref().ok_or_else(no_keys)?;
     let provider = options.provider();
     let own = keys.certified_key(&provider)?;
     let name = distinguished_name(&own.cert[0]).map_err(TlsError::Options)?;
@@ -183,35 +181,8 @@ fn make(options: &TlsOptions) -> Result<TlsMaterial, TlsError> {
             explain::how_to_name("HOST")
         );
     }
-    let versions = options.protocol_versions();
-    let mut suites = provider.cipher_suites.iter().filter(|suite| versions.contains(&suite.version()));
-    if !suites.any(|suite| suite.usable_for_signature_algorithm(own.key.algorithm())) {
-        let kind = own.key.algorithm();
-        return Err(TlsError::Options(format!(
-            "no supported cipher suite in ssl.cipher.suites fits both ssl.enabled.protocols and the key, which is {kind:?}"
-        )));
-    }
-    let clients = match (options.client_auth, &options.trust) {
-        (ClientAuth::None, _) => WebPkiClientVerifier::no_client_auth(),
-        (ClientAuth::Requested | ClientAuth::Required, None) => {
-            let reason = "clients have to send certificates, but there is no trust store to verify them";
-            return Err(TlsError::Options(reason.to_owned()));
-        }
-        (wanted, Some(trust)) => Arc::new(Clients::new(trust, wanted == ClientAuth::Required, &provider)?),
-    };
-    let wrong = |error: rustls::Error| TlsError::Options(explain::describe(&error));
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&versions)
-        .map_err(wrong)?
-        .with_client_cert_verifier(clients)
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+    let (config, place) = (Arc::new(server_config(options, provider, own)?), keys.place());
     let asks_clients = options.client_auth != ClientAuth::None;
-    if asks_clients {
-        // A client that resumes a session keeps its first certificate, which is not verified again, and may have expired meanwhile.
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.send_tls13_tickets = 0;
-    }
-    let (config, place) = (Arc::new(config), keys.place());
     Ok(TlsMaterial { config, name, expires, place, asks_clients, is_trust_stored: options.is_trust_stored })
 }
 

@@ -12,7 +12,6 @@ use rustls::pki_types::{
     CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
 };
 use rustls::server::ParsedCertificate;
-#[cfg(feature = "server")]
 use rustls::server::{
     WebPkiClientVerifier,
     danger::{ClientCertVerified, ClientCertVerifier},
@@ -49,10 +48,6 @@ struct Trust {
     authorities: Arc<RootCertStore>,
     /// All of them.
     certificates: Vec<Certificate>,
-    #[cfg_attr(
-        not(feature = "server"),
-        expect(dead_code, reason = "only a server names them to the other end")
-    )]
     subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -336,8 +331,11 @@ impl ServerCertVerifier for Servers {
     }
 }
 
+/// Only a node's listener reports the subject of a rejected certificate.
+#[cfg(not(feature = "server"))]
+fn note_rejected(_certificate: &[u8]) {}
+
 /// The clients that a server accepts.
-#[cfg(feature = "server")]
 #[derive(Debug)]
 pub(super) struct Clients {
     trust: Trust,
@@ -346,7 +344,6 @@ pub(super) struct Clients {
     is_required: bool,
 }
 
-#[cfg(feature = "server")]
 impl Clients {
     pub(super) fn new(
         store: &Store,
@@ -359,7 +356,6 @@ impl Clients {
     }
 }
 
-#[cfg(feature = "server")]
 impl ClientCertVerifier for Clients {
     fn client_auth_mandatory(&self) -> bool {
         self.is_required

@@ -13,7 +13,7 @@ const PARTITIONS: i32 = 32;
 const BATCHES: usize = 3;
 
 #[test]
-fn a_dump_is_incomplete_until_the_journal_of_a_killed_broker_is_replayed() {
+fn a_dump_has_the_records_in_the_journal_of_a_killed_broker() {
     let mut broker = Broker::start_default();
     let mut connection = Connection::open(broker.address());
     let topic = connection.create_topic("t", PARTITIONS, &[("retention.ms", "-1")]);
@@ -39,10 +39,7 @@ fn a_dump_is_incomplete_until_the_journal_of_a_killed_broker_is_replayed() {
         (output.status.code(), text(&output.stdout).lines().count(), text(&output.stderr))
     };
 
-    let (code, lines, warning) = dump(&broker);
-    assert_eq!((code, lines), (Some(if segment.exists() { 1 } else { 2 }), size() / batch.len() + 1));
-    let missing = format!("the journal has {} more bytes", BATCHES * batch.len() - size());
-    assert!(warning.contains(&missing) && warning.contains("start and stop the broker"), "{warning}");
+    assert_eq!(dump(&broker), (Some(0), BATCHES, String::new()));
     broker.start();
     assert!(broker.stop().success());
     assert_eq!(dump(&broker), (Some(0), BATCHES, String::new()));
