@@ -11,5 +11,5 @@ mod tests;
 #[doc(hidden)]
 pub use startup::embedded::Embedded;
 #[doc(hidden)]
-pub use startup::faults::{FaultCall, FaultControl};
+pub use startup::faults::FaultControl;
 pub use startup::process::main;

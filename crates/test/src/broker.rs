@@ -16,7 +16,8 @@ impl Broker {
     /// Starts a broker, and returns when it serves.
     ///
     /// # Errors
-    /// The system has no temporary directory, port, thread or file descriptor for it.
+    /// The system has no temporary directory, port, thread or file descriptor for it, or the [installed
+    /// broker](crate#an-installed-broker) is missing or does not match this crate.
     pub fn start() -> Result<Broker, Error> {
         Broker::start_with(&[])
     }

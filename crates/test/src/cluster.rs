@@ -24,7 +24,7 @@ impl Cluster {
     /// Starts a cluster, and returns when all nodes serve.
     ///
     /// # Errors
-    /// The system has no temporary directories, ports, threads or file descriptors for it.
+    /// As [`Broker::start`](crate::Broker::start).
     pub fn start() -> Result<Cluster, Error> {
         Cluster::start_with(&[])
     }

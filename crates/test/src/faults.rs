@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ottla_broker::{FaultCall, FaultControl};
 use ottla_client_sdk::FaultEvent;
+use ottla_protocol::field_values::fault_operation::{ADD, EVENT, LIST, REMOVE};
+use ottla_protocol::generated::manage_faults::ManageFaultsRequest;
 
+use crate::running::FaultControl;
 use crate::{Error, ErrorCode, Fault};
 
 /// A rule that holds until this is dropped. It borrows nothing, so that nodes can be stopped meanwhile.
@@ -25,7 +27,7 @@ impl FaultGuard {
     /// # Errors
     /// The rule is gone: somebody has removed it, or all nodes were stopped.
     pub fn hits(&self) -> Result<u64, Error> {
-        self.hits_after(&FaultCall::List)
+        self.hits_after(&request(LIST))
     }
 
     /// Removes the rule now, and returns its hits.
@@ -34,7 +36,7 @@ impl FaultGuard {
     /// As [`FaultGuard::hits`].
     pub fn remove(mut self) -> Result<u64, Error> {
         let id = self.id.expect("only this takes the id");
-        let hits = self.hits_after(&FaultCall::Remove(id))?;
+        let hits = self.hits_after(&removal(id))?;
         self.id = None;
         Ok(hits)
     }
@@ -44,9 +46,9 @@ impl FaultGuard {
         self.id.filter(|_| self.outages == self.faults.outages.load(Ordering::Relaxed))
     }
 
-    fn hits_after(&self, call: &FaultCall) -> Result<u64, Error> {
+    fn hits_after(&self, request: &ManageFaultsRequest) -> Result<u64, Error> {
         let hits = match self.live_id() {
-            Some(id) => self.faults.call(call)?.hits.get(&id).copied(),
+            Some(id) => self.faults.call(request)?.hits.get(&id).copied(),
             None => None,
         };
         hits.ok_or_else(|| Error("the rule is gone: it was removed, or all nodes were stopped".to_owned()))
@@ -57,17 +59,25 @@ impl Drop for FaultGuard {
     fn drop(&mut self) {
         // Not a panic: during that of a failing test, a second one would abort the process.
         if let Some(id) = self.live_id()
-            && let Err(error) = self.faults.call(&FaultCall::Remove(id))
+            && let Err(error) = self.faults.call(&removal(id))
         {
             eprintln!("Ottla's fault {id} could not be removed: {error}");
         }
     }
 }
 
+fn request(operation: i8) -> ManageFaultsRequest {
+    ManageFaultsRequest { operation, ..Default::default() }
+}
+
+fn removal(id: i64) -> ManageFaultsRequest {
+    ManageFaultsRequest { rule_ids: vec![id], ..request(REMOVE) }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults {
     /// The nodes that serve, by id.
-    running: Arc<Mutex<BTreeMap<i32, FaultControl>>>,
+    running: Arc<Mutex<BTreeMap<i32, Arc<dyn FaultControl>>>>,
     /// How often the last of them has ended, and all rules with it.
     outages: Arc<AtomicU64>,
 }
@@ -80,7 +90,8 @@ struct Answer {
 
 impl Faults {
     pub(crate) fn add(&self, fault: &Fault) -> Result<FaultGuard, Error> {
-        let id = self.call(&FaultCall::Add(Box::new(fault.into())))?.hits.into_keys().next();
+        let request = ManageFaultsRequest { rule: Some(fault.into()), ..request(ADD) };
+        let id = self.call(&request)?.hits.into_keys().next();
         let id = id.ok_or_else(|| Error("the rule was removed at once by somebody else".to_owned()))?;
         Ok(FaultGuard { faults: self.clone(), id: Some(id), outages: self.outages.load(Ordering::Relaxed) })
     }
@@ -104,7 +115,7 @@ impl Faults {
         self.start(&FaultEvent::MoveLeader { topic: topic.to_owned(), partition })
     }
 
-    pub(crate) fn join(&self, node: i32, control: FaultControl) {
+    pub(crate) fn join(&self, node: i32, control: Arc<dyn FaultControl>) {
         self.running().insert(node, control);
     }
 
@@ -116,17 +127,17 @@ impl Faults {
         }
     }
 
-    fn running(&self) -> MutexGuard<'_, BTreeMap<i32, FaultControl>> {
+    fn running(&self) -> MutexGuard<'_, BTreeMap<i32, Arc<dyn FaultControl>>> {
         self.running.lock().expect("no code panics while it holds the nodes")
     }
 
     fn start(&self, event: &FaultEvent) -> Result<Vec<String>, Error> {
-        Ok(self.call(&FaultCall::Start(event.into()))?.done)
+        Ok(self.call(&ManageFaultsRequest { event: Some(event.into()), ..request(EVENT) })?.done)
     }
 
-    fn call(&self, call: &FaultCall) -> Result<Answer, Error> {
-        let nodes: Vec<FaultControl> = self.running().values().cloned().collect();
-        let response = nodes.iter().find_map(|node| node.call_blocking(call.clone()));
+    fn call(&self, request: &ManageFaultsRequest) -> Result<Answer, Error> {
+        let nodes: Vec<_> = self.running().values().cloned().collect();
+        let response = nodes.iter().find_map(|node| node.call(request));
         let response = response.ok_or_else(|| Error("no node of Ottla is running".to_owned()))?;
         if response.error_code != ErrorCode::None.code() {
             return Err(Error(response.error_message.as_deref().unwrap_or("it was refused").to_owned()));

@@ -12,6 +12,13 @@
 //! The process is left as it is: no signal handler, panic hook or logger is installed, no limit is changed, and `KAFKA_*` variables are not
 //! read. To see the brokers' log, install a global subscriber of `tracing`.
 //!
+//! # An installed broker
+//!
+//! The default feature `embedded` compiles the broker into the test. With `default-features = false`, each node is a child process instead,
+//! which runs the program `ottla-broker` from `PATH`. The variable `OTTLA_TEST_BROKER` names another program, and selects child processes
+//! with either choice of features. Calls, settings and the log work in the same way. A child ends when the test's process does, even if that is
+//! killed.
+//!
 //! # Faults
 //!
 //! ```
@@ -32,10 +39,14 @@
 #![warn(missing_docs, unreachable_pub)]
 
 mod broker;
+mod child;
 mod cluster;
+#[cfg(feature = "embedded")]
+mod embedded;
 mod error;
 mod faults;
 mod node;
+mod running;
 
 pub use broker::Broker;
 pub use cluster::Cluster;

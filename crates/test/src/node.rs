@@ -4,17 +4,13 @@ use std::fs::Permissions;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
-use std::time::Duration;
 
-use ottla_broker::Embedded;
 use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 
 use crate::Error;
 use crate::faults::Faults;
-
-/// A start takes milliseconds, but tests also run on overloaded machines.
-const START_MAX: Duration = Duration::from_secs(60);
+use crate::running::{self, Running};
 
 /// Faults are on, groups form without waiting, and an internal topic is a single log.
 const DEFAULTS: &[(&str, &str)] = &[
@@ -89,7 +85,7 @@ pub(crate) struct Node {
     registry_url: String,
     _registry_port: Port,
     settings: Vec<String>,
-    broker: Option<Embedded>,
+    broker: Option<Box<dyn Running>>,
     faults: Faults,
     _voter: Option<Voter>,
     _directory: TempDir,
@@ -163,17 +159,18 @@ impl Node {
     /// Begins the start, unless the node is running.
     pub(crate) fn spawn(&mut self) -> Result<(), Error> {
         if self.broker.is_none() {
-            self.broker =
-                Some(Embedded::spawn(&self.settings).map_err(|why| self.error("cannot start", &why))?);
+            self.broker = Some(
+                running::spawn(self.id, &self.settings).map_err(|why| self.error("cannot start", &why))?,
+            );
         }
         Ok(())
     }
 
     /// Waits until the node serves, if it is running.
     pub(crate) fn wait_until_ready(&mut self) -> Result<(), Error> {
-        let ready = self.broker.take().map(|broker| broker.ready(START_MAX)).transpose();
+        let ready = self.broker.take().map(|broker| broker.ready()).transpose();
         self.broker = ready.map_err(|why| self.error("cannot start", &why))?;
-        if let Some(control) = self.broker.as_ref().and_then(Embedded::fault_control) {
+        if let Some(control) = self.broker.as_ref().and_then(|broker| broker.fault_control()) {
             self.faults.join(self.id, control);
         }
         Ok(())
@@ -184,13 +181,13 @@ impl Node {
     }
 
     pub(crate) fn kill(&mut self) -> Result<(), Error> {
-        self.end(Embedded::request_kill)
+        self.end(|broker| broker.request_kill())
     }
 
-    fn end(&mut self, request: impl FnOnce(&Embedded)) -> Result<(), Error> {
-        let Some(broker) = self.broker.take() else { return Ok(()) };
+    fn end(&mut self, request: impl FnOnce(&mut dyn Running)) -> Result<(), Error> {
+        let Some(mut broker) = self.broker.take() else { return Ok(()) };
         self.faults.leave(self.id);
-        request(&broker);
+        request(&mut *broker);
         broker.join().map_err(|why| self.error("had failed", &why))
     }
 

@@ -237,7 +237,12 @@ const TABLE: &[Row] = &[
     },
     Row { package: "ottla-test-features", imports: &[], never: &[], words: &[] },
     Row { package: "ottla-test-support", imports: &[], never: &[], words: &[] },
-    Row { package: "ottla-test", imports: &["ottla-broker", "ottla-client-sdk"], never: &[], words: &[] },
+    Row {
+        package: "ottla-test",
+        imports: &["ottla-broker", "ottla-client-sdk", "ottla-protocol"],
+        never: &[],
+        words: &[],
+    },
     Row { package: "base2histogram", imports: &[], never: &[], words: &[] },
     Row { package: "xtask", imports: &[], never: &[], words: &[] },
 ];

@@ -49,15 +49,9 @@ impl Embedded {
         let (serves, ready) = mpsc::channel();
         // The runtimes live on this thread alone: dropping one inside of the caller's runtime would panic.
         let run = move || {
-            let (control, main) = (runner::control_runtime()?, main_runtime(WORKERS)?);
-            let shell = Shell::new(control.handle().clone());
-            created.send(shell.clone()).context("nobody waits for this broker")?;
+            let created = |shell| created.send(shell).context("nobody waits for this broker");
             // The receiver is gone if the broker is being stopped already.
-            let ready = |broker: &Broker| _ = serves.send(broker.fault_control(main.handle()));
-            let done = control.block_on(run_broker(config, files, &main, &shell, ready));
-            main.shutdown_timeout(RUNTIME_STOP_MAX);
-            control.shutdown_timeout(RUNTIME_STOP_MAX);
-            done
+            run(config, files, created, |faults| _ = serves.send(faults))
         };
         let thread = std::thread::Builder::new().name("ottla-control".to_owned()).spawn(run);
         let thread = thread.map_err(|error| format!("starting a thread: {error}"))?;
@@ -122,13 +116,30 @@ impl Embedded {
     }
 }
 
+/// Runs a broker until it is stopped through the shell that `created` gets. Calls `ready` when it serves.
+pub(super) fn run(
+    config: BrokerConfig,
+    files: Arc<dyn Files>,
+    created: impl FnOnce(Shell) -> anyhow::Result<()>,
+    ready: impl FnOnce(FaultControl),
+) -> anyhow::Result<()> {
+    let (control, main) = (runner::control_runtime()?, main_runtime(WORKERS)?);
+    let shell = Shell::new(control.handle().clone());
+    created(shell.clone())?;
+    let ready = |broker: &Broker| ready(broker.fault_control(main.handle()));
+    let done = control.block_on(run_broker(config, files, &main, &shell, ready));
+    main.shutdown_timeout(RUNTIME_STOP_MAX);
+    control.shutdown_timeout(RUNTIME_STOP_MAX);
+    done
+}
+
 fn ended(thread: JoinHandle<anyhow::Result<()>>) -> Result<(), String> {
     let done = thread.join().unwrap_or_else(|_| Err(anyhow!("the broker panicked")));
     done.map_err(|error| runner::in_one_line(&error))
 }
 
 /// Unlike the program, this refuses unknown keys: there may be no log in which to warn of them.
-fn configuration(settings: &[String]) -> anyhow::Result<BrokerConfig> {
+pub(super) fn configuration(settings: &[String]) -> anyhow::Result<BrokerConfig> {
     let settings = StaticSettings::gather(None, [], settings)?;
     let notices = notices::of(&settings);
     if let Some(refusal) = notices::refusal(&notices) {

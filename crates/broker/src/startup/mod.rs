@@ -19,6 +19,7 @@
 mod arrivals;
 pub(crate) mod broker;
 mod cgroup;
+mod child;
 pub(crate) mod console;
 pub(crate) mod embedded;
 pub(crate) mod faults;

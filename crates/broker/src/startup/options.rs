@@ -66,6 +66,9 @@ pub(crate) enum Command {
     /// Writes the reference of the permissions that each API requires in Markdown
     #[command(hide = true)]
     PrintPermissionsDocs,
+    /// Runs a node for the crate `ottla-test`, which controls it through standard input and output
+    #[command(hide = true)]
+    TestNode,
 }
 
 #[cfg(test)]

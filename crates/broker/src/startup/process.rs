@@ -32,7 +32,7 @@ use tokio::time::timeout;
 use crate::limits::FATAL_STOP_MAX;
 use crate::startup::broker::Broker;
 use crate::startup::options::{Command, Options};
-use crate::startup::{cgroup, console, faults, mending, scrapers};
+use crate::startup::{cgroup, child, console, faults, mending, scrapers};
 
 /// After polling this many tasks, a worker thread checks for I/O events. Where clients keep every thread busy, all other connections wait
 /// until then.
@@ -67,6 +67,7 @@ pub fn main() -> ExitCode {
         Some(Command::PrintConfigDocs) => print(&ottla_cluster::config::docs::render()),
         Some(Command::PrintMetricsDocs) => print(&ottla_broker_clients::metrics::docs::render()),
         Some(Command::PrintPermissionsDocs) => print(&crate::api::docs::render()),
+        Some(Command::TestNode) => child::serve(),
         Some(Command::Manual(manual)) => manual.run::<Options>(),
     };
     runner::exit_code(PROGRAM, done)

@@ -21,7 +21,7 @@ use crate::limits::{FAULT_CALL_MAX, FAULT_CALL_PAUSE};
 
 /// What is to be done about faults.
 #[derive(Clone, Debug)]
-pub enum FaultCall {
+enum FaultCall {
     /// Lists the rules.
     List,
     /// Adds a rule.
@@ -32,6 +32,19 @@ pub enum FaultCall {
     Clear,
     /// Starts an event.
     Start(FaultEvent),
+}
+
+impl From<FaultCall> for ManageFaultsRequest {
+    fn from(call: FaultCall) -> ManageFaultsRequest {
+        let of = |operation| ManageFaultsRequest { operation, ..Default::default() };
+        match call {
+            FaultCall::List => of(LIST),
+            FaultCall::Add(rule) => ManageFaultsRequest { rule: Some(*rule), ..of(ADD) },
+            FaultCall::Remove(id) => ManageFaultsRequest { rule_ids: vec![id], ..of(REMOVE) },
+            FaultCall::Clear => of(CLEAR),
+            FaultCall::Start(event) => ManageFaultsRequest { event: Some(event), ..of(EVENT) },
+        }
+    }
 }
 
 /// Manages the faults of a broker's cluster, without a check of rights. It does not keep the broker alive.
@@ -48,33 +61,28 @@ impl FaultControl {
 
     /// Blocks, but on no runtime. `None` if the broker has ended.
     #[must_use]
-    pub fn call_blocking(&self, call: FaultCall) -> Option<ManageFaultsResponse> {
+    pub fn call_blocking(&self, request: ManageFaultsRequest) -> Option<ManageFaultsResponse> {
         let (answer, answered) = mpsc::channel();
-        let response = carry_out(self.state.clone(), call, None);
+        let response = carry_out(self.state.clone(), request, None);
         self.main.spawn(async move { answer.send(response.await) });
         answered.recv().ok()?
     }
 
     /// On the main runtime, where the tasks belong that this may start.
     async fn call(&self, call: FaultCall, client: ClientIdentity) -> Option<ManageFaultsResponse> {
-        self.main.spawn(carry_out(self.state.clone(), call, Some(client))).await.ok()?
+        self.main.spawn(carry_out(self.state.clone(), call.into(), Some(client))).await.ok()?
     }
 }
 
 /// Like a client, this sits out the change of a coordinator, and the time until a dead broker is fenced.
 async fn carry_out(
     state: Weak<State>,
-    call: FaultCall,
+    mut request: ManageFaultsRequest,
     client: Option<ClientIdentity>,
 ) -> Option<ManageFaultsResponse> {
-    let of = |operation| ManageFaultsRequest { operation, ..Default::default() };
-    let request = match call {
-        FaultCall::List => of(LIST),
-        FaultCall::Add(rule) => ManageFaultsRequest { token: random::id(), rule: Some(*rule), ..of(ADD) },
-        FaultCall::Remove(id) => ManageFaultsRequest { rule_ids: vec![id], ..of(REMOVE) },
-        FaultCall::Clear => of(CLEAR),
-        FaultCall::Start(event) => ManageFaultsRequest { event: Some(event), ..of(EVENT) },
-    };
+    if request.operation == ADD {
+        request.token = random::id();
+    }
     let change = client.zip(state.upgrade()).and_then(|(client, state)| {
         let changes = Changes::of(&request, &|| state.image())?;
         Some(PendingChange::new(&state.authorization.audit, client, ApiKey::ManageFaults, changes))

@@ -1,5 +1,4 @@
-//! Brokers and clusters as the tests of users have them.
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
+//! Brokers and clusters as the tests of users have them. `installed` runs these tests again with child processes.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -188,7 +187,7 @@ fn the_process_is_left_as_it_was() {
         // In a process of its own, without the threads and files of other tests.
         let directory = tempfile::tempdir().unwrap();
         let mut test = Command::new(std::env::current_exe().unwrap());
-        test.args(["--exact", "the_process_is_left_as_it_was"]).env(INSIDE, "1");
+        test.args(["--exact", "either::the_process_is_left_as_it_was"]).env(INSIDE, "1");
         let ran = test.env("TMPDIR", directory.path()).env("KAFKA_NUM_PARTITIONS", "many").output().unwrap();
         let said = String::from_utf8_lossy(&ran.stdout);
         assert!(said.contains("1 passed"), "{said}");
@@ -266,4 +265,17 @@ async fn followers_are_not_held_to_the_quotas_of_consumers() {
     for value in ["a", "b", "c"] {
         tokio::time::timeout(DEADLINE, write(cluster.address(), value)).await.unwrap();
     }
+}
+
+#[test]
+fn faults_need_no_permission() {
+    let authorizer = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    let broker = Broker::start_with(&[authorizer]).unwrap();
+    assert_eq!(broker.fault(Fault::disconnect()).unwrap().remove().unwrap(), 0);
+}
+
+#[test]
+fn a_broker_outlasts_the_thread_that_has_started_it() {
+    let broker = std::thread::spawn(Broker::start).join().unwrap().unwrap();
+    assert!(call(broker.registry_url(), "GET /schemas/types", "").contains("AVRO"));
 }
