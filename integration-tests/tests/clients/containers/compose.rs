@@ -1,7 +1,7 @@
 //! Tests the compose files of `deploy`: the cluster of `make cluster-up`, which must be reachable from this machine and
 //! from its own network, the same cluster with TLS and logins, and a single broker.
 
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use ottla_integration_tests::broker::free_port;
@@ -10,6 +10,8 @@ use ottla_integration_tests::clients::{self, JavaTries};
 
 use super::engine::{self, shell};
 use crate::cluster::history::{History, wait_for_full_isrs};
+
+const MANUAL_NETWORK: &str = "--network ottla_default";
 
 /// A compose project with its own name and ports, so that a developer's cluster is not affected. Dropping it removes
 /// it.
@@ -40,6 +42,31 @@ impl Project {
         }
         command.status().is_ok_and(|status| status.success())
     }
+
+    /// Runs commands of the manual in the repository's root, with this project's network in place of that of `make cluster-up`.
+    fn follow(&self, commands: &str, password: &str) -> Output {
+        let script = commands.replace(MANUAL_NETWORK, &format!("--network {}_default", self.name));
+        let mut shell = Command::new("bash");
+        shell.args(["-ec", &script]).current_dir(clients::root()).env("OTTLA_ADMIN_PASSWORD", password);
+        shell.stdin(Stdio::null()).output().expect("bash runs")
+    }
+}
+
+/// The commands with which the manual runs a container on the network of the open cluster, and on that of the secure one.
+fn manual_commands() -> [String; 2] {
+    let page = std::fs::read_to_string(clients::root().join("docs/operate/containers.md")).expect("the page");
+    let blocks: Vec<&str> = page.split("\n\n").filter(|block| block.contains(MANUAL_NETWORK)).collect();
+    let [open, secure] = blocks[..] else { panic!("each of these blocks needs a test: {blocks:#?}") };
+    // The other lines of the first block start monitoring and remove the cluster.
+    let open = open.lines().find(|line| line.contains(MANUAL_NETWORK)).expect("the block has it");
+    [open, secure].map(str::to_owned)
+}
+
+/// Asserts the outcome of a command, and that its output has `expected`.
+#[track_caller]
+fn check(output: &Output, succeeds: bool, expected: &str) {
+    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() == succeeds && said.contains(expected), "{}: {said}", output.status);
 }
 
 impl Drop for Project {
@@ -68,6 +95,8 @@ fn the_cluster_of_the_compose_file_serves_inside_and_outside() {
     let told =
         engine::docker(&["run", "--rm", &network, "ottla", "-b", "broker-1:9092", "cluster", "brokers"]);
     assert!(told.contains("broker-3:9092"), "{told}");
+    let [command, _] = manual_commands();
+    check(&project.follow(&command, ""), true, "healthy");
     // The relay is refused unless the brokers have racks and a bucket.
     let addresses = outside.join(",");
     cli::said(&addresses, &["config", "set", "topic", "composed", "ottla.relay.enable=true"]);
@@ -105,10 +134,35 @@ fn the_secure_cluster_serves_who_logs_in_and_nobody_else() {
         tries.add("secured", &settings, expected);
     }
     tries.run();
+    applications_in_the_network_log_in(&project, "kept by nobody=");
     let mark = format!("{}_secure", project.name);
     engine::docker(&["volume", "inspect", &mark]);
     drop(project);
     assert!(engine::try_docker(&["volume", "inspect", &mark]).is_err(), "a deleted cluster is forgotten");
+}
+
+fn applications_in_the_network_log_in(project: &Project, password: &str) {
+    let [anonymous, login] = manual_commands();
+    check(&project.follow(&login, password), true, "healthy");
+    check(&project.follow(&login, "guessed"), false, "Authentication failed");
+    // The command would retry these until its timeout.
+    let briefly = |command: &str| command.replace(" -b ", " --timeout 5s -b ");
+    check(&project.follow(&briefly(&anonymous), password), false, "requires TLS");
+    check(
+        &project.follow(&briefly(&login.replace(":9092", ":9094")), password),
+        false,
+        "requires a certificate",
+    );
+
+    // Each broker leads a partition, so a client has to reach and trust all of them under the names that it is told.
+    let instead = |command: &str| login.replace("cluster health", command);
+    check(&project.follow(&instead("topic create inside --partitions 3"), password), true, "inside");
+    for partition in 0..3 {
+        let produce = instead(&format!("produce inside --partition {partition} <<<record-{partition}"));
+        check(&project.follow(&produce.replace("--rm", "--rm --interactive"), password), true, "1 record");
+    }
+    let consumed = project.follow(&instead("consume inside --from beginning --to end"), password);
+    (0..3).for_each(|partition| check(&consumed, true, &format!("record-{partition}")));
 }
 
 #[test]
