@@ -252,11 +252,24 @@ impl Schema {
         matches!(&self.0, Format::Avro(schema) if schema.is_bare_bytes())
     }
 
-    /// Validates an Avro record of `writer`, and rewrites it as one of this schema. Logical types are not converted.
+    /// Validates an Avro record of `writer`, and rewrites it as one of this schema. Of the logical types, only decimals are converted: to
+    /// another scale or precision, if that holds the value exactly.
     pub fn resolve(&self, writer: &Self, body: &[u8]) -> Result<Vec<u8>, Error> {
         match (&self.0, &writer.0) {
             (Format::Avro(reader), Format::Avro(writer)) => reader.resolve(writer, body),
             _ => Err(Error::Invalid("only Avro has schema resolution".to_owned())),
+        }
+    }
+
+    /// Rewrites a valid Avro record with a string in place of each decimal: what `spell` makes of a number such as `-12.50`.
+    pub fn with_decimals_as_strings(
+        &self,
+        body: &[u8],
+        spell: fn(String) -> String,
+    ) -> Result<Vec<u8>, Error> {
+        match &self.0 {
+            Format::Avro(schema) => schema.with_decimals_as_strings(body, spell),
+            Format::Json(_) | Format::Protobuf(_) => Err(Error::Invalid("only Avro has decimals".to_owned())),
         }
     }
 

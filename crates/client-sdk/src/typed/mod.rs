@@ -30,6 +30,22 @@
 //! Avro and JSON use serde's types, and Protobuf those of `prost`. An Avro decoder converts older and newer
 //! records to its own schema. Decoders also find a schema's id or GUID in the record's headers.
 //!
+//! # Avro decimals
+//!
+//! For the logical type `decimal`, of `bytes` or `fixed`, use a type that serde writes as the text of a number, such as
+//! `rust_decimal::Decimal` or `bigdecimal::BigDecimal`. It needs no attribute, also in an `Option`, a `Vec`, a map or an enum's variant.
+//!
+//! No value is rounded. These are bad records:
+//!
+//! | step | example |
+//! | --- | --- |
+//! | encoding a value that exceeds the scale or the precision | `1.005` or `100` for precision 4 and scale 2; `1.500` is written as `1.50` |
+//! | converting from the writer's scale and precision to the reader's | `1.005` for a reader with scale 2 |
+//! | decoding a value that the type cannot hold | more than 28 or 29 significant digits, for `rust_decimal` |
+//!
+//! Floats are refused. If your build has `rust_decimal`'s feature `serde-float`, add `#[serde(with = "rust_decimal::serde::str")]`. A type that
+//! serde takes for bytes gets the unscaled integer instead; a decoder's type must use bytes for all of its decimals or for none.
+//!
 //! # Errors
 //!
 //! A `DecodeError` names the topic, partition and offset, and the consumer can go on:

@@ -2,8 +2,10 @@
 
 use num_bigint::{BigInt, Sign};
 
+use super::decode::Input;
 use super::fault::{Fault, Short};
 use super::model::Kind;
+use crate::Error;
 use crate::json::Json;
 use crate::number::Digits;
 
@@ -12,13 +14,16 @@ const DIGITS_MAX: usize = 20_000;
 /// The key of an object around bytes that [look like text](looks_like_text).
 pub(super) const RAW: &str = "raw";
 
+/// The parameters of a decimal type.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Decimal {
+pub struct AvroDecimal {
     pub(super) precision: usize,
     pub(super) scale: usize,
+    /// Of a `fixed`.
+    pub(super) size: Option<usize>,
 }
 
-impl Decimal {
+impl AvroDecimal {
     /// A logical type that is not valid is ignored, as the specification demands.
     pub(super) fn of(kind: &Kind, properties: &[(String, Json)]) -> Option<Self> {
         let get = |key: &str| properties.iter().find(|(name, _)| name == key).map(|(_, value)| value);
@@ -26,14 +31,41 @@ impl Decimal {
             let Json::Number(text) = json else { return None };
             usize::try_from(text.parse::<i32>().ok()?).ok()
         };
-        let precision_max = match kind {
-            Kind::Bytes => usize::MAX,
-            Kind::Fixed(size) => (std::f64::consts::LOG10_2 * (8.0 * *size as f64 - 1.0)) as usize,
+        let size = match kind {
+            Kind::Bytes => None,
+            Kind::Fixed(size) => Some(*size),
             _ => return None,
         };
         let (precision, scale) = (number(get("precision")?)?, get("scale").map_or(Some(0), number)?);
-        let is_valid = (1..=precision_max).contains(&precision) && scale <= precision;
-        (is_valid && get("logicalType")?.as_str()? == "decimal").then_some(Self { precision, scale })
+        Self::new(precision, scale, size)
+            .filter(|_| get("logicalType").and_then(Json::as_str) == Some("decimal"))
+    }
+
+    /// `size` is that of a `fixed`. `None` if they do not make a valid type.
+    pub fn new(precision: usize, scale: usize, size: Option<usize>) -> Option<Self> {
+        let precision_max =
+            size.map_or(usize::MAX, |size| (std::f64::consts::LOG10_2 * (8.0 * size as f64 - 1.0)) as usize);
+        ((1..=precision_max).contains(&precision) && scale <= precision).then_some(Self {
+            precision,
+            scale,
+            size,
+        })
+    }
+
+    /// The bytes of a number such as `-12.5` or `1e3`, without their length. It is never rounded.
+    pub fn encode(self, number: &str) -> Result<Vec<u8>, Error> {
+        Ok(self.bytes(number)?)
+    }
+
+    /// Reads a value of this type, as [`Self::number`] prints it.
+    pub(super) fn read(self, input: &mut Input<'_>) -> Result<String, Fault> {
+        let size = self.size.map_or_else(|| input.size(), Ok)?;
+        self.number(input.take(size)?).ok_or_else(|| {
+            Fault::invalid(format!(
+                "its bytes are not a decimal of at most {} digits",
+                self.precision.min(DIGITS_MAX)
+            ))
+        })
     }
 
     /// The number that `bytes` are, unless it has more digits than it may or than can be shown.
@@ -56,11 +88,11 @@ impl Decimal {
         Some(format!("{sign}{whole}{point}{fraction}"))
     }
 
-    /// The bytes of a JSON number, which is never rounded: `size` of them, or as few as can be.
-    pub(super) fn bytes(self, number: &str, size: Option<usize>) -> Result<Vec<u8>, Fault> {
+    /// The bytes of a JSON number, which is never rounded: those of the `fixed`, or as few as can be.
+    pub(super) fn bytes(self, number: &str) -> Result<Vec<u8>, Fault> {
         let too_many = |what: String| Fault::invalid(format!("{} has more than {what}", Short(number)));
-        let Digits { is_negative, significant: digits, exponent } =
-            Digits::parse(number).ok_or_else(|| Fault::invalid("it is no number"))?;
+        let Digits { is_negative, significant: digits, exponent } = Digits::parse(number)
+            .ok_or_else(|| Fault::invalid(format!("{} is not a decimal number", Short(number))))?;
         let mut unscaled = BigInt::ZERO;
         if !digits.is_empty() {
             let zeros = usize::try_from(exponent + self.scale as i64)
@@ -75,7 +107,7 @@ impl Decimal {
                 digits.parse::<BigInt>().expect("they are digits") * BigInt::from(10).pow(zeros as u32);
         }
         let least = if is_negative { -unscaled } else { unscaled }.to_signed_bytes_be();
-        let mut bytes = vec![sign_byte(least[0]); size.unwrap_or(0).saturating_sub(least.len())];
+        let mut bytes = vec![sign_byte(least[0]); self.size.unwrap_or(0).saturating_sub(least.len())];
         bytes.extend(least);
         Ok(bytes)
     }

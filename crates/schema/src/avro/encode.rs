@@ -139,9 +139,7 @@ impl<'a> Writer<'a> {
     fn bytes(&self, id: Id, value: &Json, place: Place) -> Result<Vec<u8>, Fault> {
         let node = &self.nodes[id];
         match (value, node.decimal) {
-            (Json::Number(number), Some(decimal)) => {
-                decimal.bytes(number, if let Kind::Fixed(size) = node.kind { Some(size) } else { None })
-            }
+            (Json::Number(number), Some(decimal)) => decimal.bytes(number),
             (Json::String(text), Some(_)) if !place.is_default => match characters(text) {
                 Ok(bytes) if !looks_like_text(&bytes) => Ok(bytes),
                 _ if Digits::parse(text).is_some() => {

@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod decimal;
+mod decimal_strings;
 mod decode;
 mod defaults;
 mod encode;
@@ -13,8 +14,11 @@ mod resolve;
 pub(crate) mod typed;
 mod unions;
 
+use std::borrow::Cow;
+
 use crate::limits::{self, Steps};
 use crate::{Error, Flaw, Import, Incompatibility, fault};
+pub use decimal::AvroDecimal;
 pub use java_json::without_comments;
 use model::{Id, Kind, Node};
 use print::Form;
@@ -88,6 +92,18 @@ impl Schema {
         decode::read::<false>(self, body).map(drop)
     }
 
+    /// The record in Avro's own encoding, which has the length also of [bare bytes](Self::is_bare_bytes). Validation bounds its depth and
+    /// its number of values.
+    fn validated<'a>(&self, body: &'a [u8]) -> Result<Cow<'a, [u8]>, Error> {
+        self.validate(body)?;
+        if !self.is_bare_bytes() {
+            return Ok(body.into());
+        }
+        let mut sized = encode::Writer::new(&self.nodes, body.len());
+        sized.sized(body)?;
+        Ok(sized.body.into())
+    }
+
     pub(crate) fn decode(&self, body: &[u8]) -> Result<String, Error> {
         decode::read::<true>(self, body)
     }
@@ -98,6 +114,14 @@ impl Schema {
 
     pub(crate) fn resolve(&self, writer: &Self, body: &[u8]) -> Result<Vec<u8>, Error> {
         resolve::resolve(self, writer, body)
+    }
+
+    pub(crate) fn with_decimals_as_strings(
+        &self,
+        body: &[u8],
+        spell: fn(String) -> String,
+    ) -> Result<Vec<u8>, Error> {
+        decimal_strings::rewrite(self, body, spell)
     }
 
     /// Confluent's serializers write a record whose whole schema is `bytes` as it is, without its length.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::decimal::Decimal;
+use super::decimal::AvroDecimal;
 use super::fault::Short;
 use crate::json::Json;
 
@@ -21,7 +21,7 @@ pub(super) struct Node {
     /// Of records, enums and fixed.
     pub(super) named: Option<Box<Named>>,
     pub(super) properties: Properties,
-    pub(super) decimal: Option<Decimal>,
+    pub(super) decimal: Option<AvroDecimal>,
 }
 
 #[derive(Clone, Debug)]
@@ -122,7 +122,7 @@ pub(super) fn primitive(keyword: &str) -> Option<Id> {
 
 impl Node {
     pub(super) fn new(kind: Kind, named: Option<Named>, properties: Properties) -> Self {
-        Self { decimal: Decimal::of(&kind, &properties), kind, named: named.map(Box::new), properties }
+        Self { decimal: AvroDecimal::of(&kind, &properties), kind, named: named.map(Box::new), properties }
     }
 
     /// What tells it from the other branches of a union.

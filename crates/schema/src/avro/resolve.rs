@@ -11,17 +11,10 @@ use super::model::{Described, Field, Id, Kind, Node};
 use crate::Error;
 
 pub(super) fn resolve(reader: &Schema, writer: &Schema, body: &[u8]) -> Result<Vec<u8>, Error> {
-    // This bounds the depth and the number of values for all that follows.
-    writer.validate(body)?;
-    let mut sized = Writer::new(&writer.nodes, body.len());
-    let mut input = Input(body);
-    if writer.is_bare_bytes() {
-        sized.sized(body)?;
-        input = Input(&sized.body);
-    }
+    let body = writer.validated(body)?;
     let output = Writer::new(&reader.nodes, body.len());
     let mut resolver = Resolver { reader: &reader.nodes, writer: &writer.nodes, output };
-    resolver.value(reader.root, writer.root, &mut input)?;
+    resolver.value(reader.root, writer.root, &mut Input(&body))?;
     if reader.is_bare_bytes() {
         let mut bare = Input(&resolver.output.body);
         bare.long()?;
@@ -71,7 +64,13 @@ impl Resolver<'_> {
                 self.output.put(&f64::from(f32::from_le_bytes(input.array()?)).to_le_bytes())
             }
             (Kind::String, Kind::Bytes) => self.output.sized(input.string()?.as_bytes()),
-            _ => self.output.put(decode::take_value(self.writer, writer, input)?),
+            _ => match ours.decimal.zip(theirs.decimal) {
+                Some((ours, theirs)) if ours.scale != theirs.scale || ours.precision < theirs.precision => {
+                    let bytes = ours.bytes(&theirs.read(input)?)?;
+                    if ours.size.is_some() { self.output.put(&bytes) } else { self.output.sized(&bytes) }
+                }
+                _ => self.output.put(decode::take_value(self.writer, writer, input)?),
+            },
         }
     }
 
@@ -117,14 +116,21 @@ impl Resolver<'_> {
     }
 
     fn mismatch(&self, reader: Id, writer: Id) -> Fault {
-        let (reader, writer) = (Described(self.reader, reader), Described(self.writer, writer));
+        let described = |nodes: &[Node], id: Id| match nodes[id].decimal {
+            Some(_) => format!("decimal of {}", Described(nodes, id)),
+            None => Described(nodes, id).to_string(),
+        };
+        let (reader, writer) = (described(self.reader, reader), described(self.writer, writer));
         Fault::invalid(format!("the writer's {writer} cannot be read as the reader's {reader}"))
     }
 }
 
 /// Without regard to what the two types contain.
 fn reads(ours: &Node, theirs: &Node) -> bool {
+    // Strings and bytes can be read as each other, but the bytes of "12.50" are another number.
+    let is_text_of = |text: &Node, other: &Node| matches!(text.kind, Kind::String) && other.decimal.is_some();
     is_promotable(&ours.kind, &theirs.kind)
+        && !(is_text_of(ours, theirs) || is_text_of(theirs, ours))
         && ours.named.as_ref().zip(theirs.named.as_ref()).is_none_or(|(ours, theirs)| ours.reads(theirs))
         && !matches!((&ours.kind, &theirs.kind), (Kind::Fixed(ours), Kind::Fixed(theirs)) if ours != theirs)
 }

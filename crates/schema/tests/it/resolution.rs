@@ -52,3 +52,34 @@ fn branches_and_symbols_are_matched_by_name() {
     check(&old, r#""A""#, &new, r#""C""#);
     check(&new, r#""C""#, &old, "the reader's enum lacks C, and has no default");
 }
+
+#[test]
+fn decimals_keep_their_value_or_are_refused() {
+    let of = |kind: &str, precision, scale| {
+        format!(r#"{{{kind},"logicalType":"decimal","precision":{precision},"scale":{scale}}}"#)
+    };
+    for kind in [r#""type":"bytes""#, r#""type":"fixed","name":"F","size":4"#] {
+        check(&of(kind, 6, 2), "-12.5", &of(kind, 9, 4), "-12.5000");
+        check(&of(kind, 9, 4), "-12.5", &of(kind, 3, 1), "-12.5");
+        check(
+            &of(kind, 9, 4),
+            "1.005",
+            &of(kind, 9, 2),
+            r#""1.0050" has more than 2 digits after the point"#,
+        );
+        check(&of(kind, 9, 2), "100", &of(kind, 4, 2), r#""100.00" has more than 2 digits before the point"#);
+    }
+    let money = of(r#""type":"bytes""#, 6, 2);
+    check(
+        r#""string""#,
+        r#""12.50""#,
+        &money,
+        "the writer's string cannot be read as the reader's decimal of bytes",
+    );
+    check(
+        &money,
+        "1.0",
+        r#""string""#,
+        "the writer's decimal of bytes cannot be read as the reader's string",
+    );
+}

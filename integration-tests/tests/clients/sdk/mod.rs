@@ -1,6 +1,7 @@
 //! The client crate against a real broker and against librdkafka's mock cluster, and together with librdkafka in both
 //! directions.
 
+mod decimals;
 mod kafka;
 mod members;
 mod mock;

@@ -1,13 +1,17 @@
 //! Avro, with serde's types. `apache-avro` sees only the program's own schema, and only records that have been validated: it allocates
 //! what a length in a record claims.
 
+mod reading;
+mod writing;
+
 use std::sync::Arc;
 
 use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::{InnerDecimalSchema, ResolvedSchema};
 use apache_avro::types::Value;
 use apache_avro::writer::datum::GenericDatumWriter;
 use apache_avro::{AvroResult, Schema as Mapping};
-use ottla_schema::SchemaType;
+use ottla_schema::{AvroDecimal, SchemaType};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -15,12 +19,16 @@ use super::decoder::Read;
 use super::encoder::Write;
 use super::{Decoder, Encoder, Failure, Parsed, Schema, SchemaRegistry};
 
+/// The attribute of a record that only wraps the value of an enum's variant.
+const UNION_OF_RECORDS: &str = "org.apache.avro.rust.union_of_records";
+
 impl<T: Serialize + 'static> Encoder<T> {
     /// Writes Avro. Needs the feature `avro`.
     ///
     /// `T` must match the schema as `apache-avro` demands. A struct has the name and the fields of its record, an enum the symbols or
     /// branches in their order, and a union with `null` is an `Option`. A logical type is its underlying type: `i64` for a timestamp,
-    /// `String` for a UUID, bytes for a decimal. Bytes need a type that serde takes for bytes, such as those of `serde_bytes`.
+    /// `String` for a UUID. Bytes need a type that serde takes for bytes, such as those of `serde_bytes`. A decimal is a type such as
+    /// `rust_decimal::Decimal`, which is [never rounded](crate::typed#avro-decimals).
     ///
     /// ```no_run
     /// use ottla_client_sdk::typed::{Encoder, SchemaRegistry};
@@ -48,8 +56,8 @@ impl<T: Serialize + 'static> Encoder<T> {
 impl<T: DeserializeOwned + 'static> Decoder<T> {
     /// Reads Avro. `schema` is the reader's, which `T` matches as for [`Encoder::avro`]; it is not registered. Needs the feature `avro`.
     ///
-    /// Records of other schemas are converted by Avro's schema resolution, with defaults, aliases and promotions. Logical types are not
-    /// converted. For a topic with several types of records, use a union of them and an enum. `apache-avro` limits nesting to 32 levels,
+    /// Records of other schemas are converted by Avro's schema resolution, with defaults, aliases and promotions. Of the logical types,
+    /// only [decimals](crate::typed#avro-decimals) are converted. For a topic with several types of records, use a union of them and an enum. `apache-avro` limits nesting to 32 levels,
     /// unless the program calls its `max_decode_recursion_depth`.
     ///
     /// ```no_run
@@ -85,13 +93,27 @@ fn writer<T: Serialize + 'static>(own: Parsed, latest: Option<Parsed>) -> Result
 fn reader<T: DeserializeOwned + 'static>(writer: Parsed, own: Parsed) -> Result<Read<T>, Failure> {
     let text = whole_text(&own)?;
     let mapping = Mapping::parse_str(&text).map_err(Failure::unusable)?;
+    let with_strings = reading::with_strings(&mapping).map_err(Failure::unusable)?;
     let is_same = whole_text(&writer).is_ok_and(|theirs| theirs == text);
     Ok(Arc::new(move |body| {
         let resolved =
             if is_same { own.validate(body).map(|()| None) } else { own.resolve(&writer, body).map(Some) };
         let resolved = resolved.map_err(Failure::bad_record)?;
-        deserialize(&mapping, own.is_bare_bytes(), resolved.as_deref().unwrap_or(body))
-            .map_err(Failure::bad_record)
+        let body = resolved.as_deref().unwrap_or(body);
+        // serde cannot say beforehand what `T` takes. Bytes come first: a decimal type refuses them, but a buffer would accept a string.
+        deserialize(&mapping, own.is_bare_bytes(), body).or_else(|as_bytes| {
+            let Some(with_strings) = &with_strings else { return Err(Failure::bad_record(as_bytes)) };
+            let body =
+                own.with_decimals_as_strings(body, reading::exact_or_refused).map_err(Failure::bad_record)?;
+            deserialize(with_strings, false, &body).map_err(|error| {
+                match (error.to_string(), as_bytes.to_string()) {
+                    (error, as_bytes) if error == as_bytes => Failure::bad_record(error),
+                    (error, as_bytes) => {
+                        Failure::bad_record(format!("{error} (with decimals as bytes: {as_bytes})"))
+                    }
+                }
+            })
+        })
     }))
 }
 
@@ -100,8 +122,19 @@ fn whole_text(schema: &Parsed) -> Result<String, Failure> {
     Ok(schema.formatted_text("resolved").map_err(Failure::unusable)?.expect("Avro has this format"))
 }
 
+fn decimal_of(mapping: &Mapping) -> Option<AvroDecimal> {
+    let Mapping::Decimal(decimal) = mapping else { return None };
+    let size = match &decimal.inner {
+        InnerDecimalSchema::Bytes => None,
+        InnerDecimalSchema::Fixed(fixed) => Some(fixed.size),
+    };
+    AvroDecimal::new(decimal.precision.get(), decimal.scale, size)
+}
+
 fn serialize<T: Serialize>(mapping: &Mapping, is_bare_bytes: bool, value: &T) -> AvroResult<Vec<u8>> {
-    let mut body = GenericDatumWriter::builder(mapping).build()?.write_ser_to_vec(value)?;
+    let resolved = ResolvedSchema::new(mapping)?;
+    let writer = GenericDatumWriter::builder(mapping).resolved_schemata(resolved.clone()).build()?;
+    let mut body = writer.write_ser_to_vec(&writing::Converted::new(mapping, resolved.get_names(), value))?;
     if is_bare_bytes && let Some(length_end) = body.iter().position(|byte| *byte < 0x80) {
         body.drain(..=length_end);
     }

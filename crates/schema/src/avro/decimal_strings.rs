@@ -1,0 +1,55 @@
+//! Rewrites a record with a string in place of each decimal, for libraries that do not apply a decimal's scale.
+
+use super::Schema;
+use super::decode::{self, Input};
+use super::encode::Writer;
+use super::fault::Fault;
+use super::model::{Id, Kind, Node};
+use crate::Error;
+
+pub(super) fn rewrite(schema: &Schema, body: &[u8], spell: fn(String) -> String) -> Result<Vec<u8>, Error> {
+    let body = schema.validated(body)?;
+    let output = Writer::new(&schema.nodes, body.len());
+    let mut rewriter = Rewriter { nodes: &schema.nodes, input: Input(&body), output, spell };
+    rewriter.value(schema.root)?;
+    Ok(rewriter.output.body)
+}
+
+struct Rewriter<'a> {
+    nodes: &'a [Node],
+    input: Input<'a>,
+    output: Writer<'a>,
+    spell: fn(String) -> String,
+}
+
+impl Rewriter<'_> {
+    fn value(&mut self, id: Id) -> Result<(), Fault> {
+        let node = &self.nodes[id];
+        if let Some(decimal) = node.decimal {
+            return self.output.sized((self.spell)(decimal.read(&mut self.input)?).as_bytes());
+        }
+        match &node.kind {
+            Kind::Union(branches) => {
+                let index = self.input.index(branches.len(), "union", "branch")?;
+                self.output.long(index as i64)?;
+                self.value(branches[index])
+            }
+            Kind::Record { fields, .. } => fields
+                .iter()
+                .try_for_each(|field| self.value(field.node).map_err(|fault| fault.in_field(&field.name))),
+            Kind::Array(item) | Kind::Map(item) => {
+                while let Some((count, _)) = self.input.block()? {
+                    self.output.long(count.cast_signed())?;
+                    for _ in 0..count {
+                        if let Kind::Map(_) = node.kind {
+                            self.output.sized(self.input.string()?.as_bytes())?;
+                        }
+                        self.value(*item)?;
+                    }
+                }
+                self.output.long(0)
+            }
+            _ => self.output.put(decode::take_value(self.nodes, id, &mut self.input)?),
+        }
+    }
+}
