@@ -1,6 +1,7 @@
 //! Steps that the tests of the client crate share.
 
 pub mod concurrent;
+pub mod processor;
 pub mod subscriptions;
 
 use std::time::Duration;

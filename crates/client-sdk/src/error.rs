@@ -19,7 +19,7 @@ const OWN_API_KEY_MIN: i16 = 1000;
 pub(crate) const REQUEST_LIMIT: &str = "socket.request.max.bytes";
 
 /// Why a batch could not be encoded or decoded, or why a handler has failed.
-type Reason = Arc<dyn std::error::Error + Send + Sync>;
+pub(crate) type Reason = Arc<dyn std::error::Error + Send + Sync>;
 
 /// Why a call failed. Transient failures have already been retried until the call's deadline.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -255,8 +255,8 @@ pub enum Error {
         /// The error of the last attempt.
         last: Box<Error>,
     },
-    /// The handler of a [`ConcurrentConsumer`](crate::ConcurrentConsumer) has failed for good. The record is not
-    /// committed, so the group reads it again.
+    /// The handler of a [`ConcurrentConsumer`](crate::ConcurrentConsumer) or a [`Processor`](crate::Processor) has failed for good.
+    /// The record is not committed, so the group reads it again.
     #[error(
         "{topic}-{partition}: the handler has failed at offset {offset}, in attempt {attempts}: {source}: remove the cause, since the group continues with this record"
     )]
@@ -290,6 +290,15 @@ pub enum Error {
         source: Reason,
         /// Why the dead letter was not written.
         last: Box<Error>,
+    },
+    /// A [`Processor`](crate::Processor) has stopped, since its state is too large or does not match its input.
+    #[error("changelog topic {changelog}: {problem}")]
+    #[non_exhaustive]
+    State {
+        /// The name of the topic that stores the state.
+        changelog: String,
+        /// What is wrong, and what to do about it.
+        problem: String,
     },
 }
 

@@ -56,6 +56,7 @@ mod oauth;
 mod offsets;
 mod partitioner;
 mod probe;
+mod processor;
 mod producer;
 mod properties;
 mod reading;
@@ -102,6 +103,7 @@ pub use ottla_protocol::wire::Str;
 pub use ottla_transport::client::ClientError;
 pub use partitioner::{Partitioner, partition_of_key};
 pub use probe::Probe;
+pub use processor::{Output, Processor, ProcessorHandle, ProcessorOptions, State};
 pub use producer::{
     Acks, Delivery, Producer, ProducerHandle, ProducerOptions, Receipt, Spread, Transaction,
     TransactionalOptions, TransactionalProducer,
@@ -109,8 +111,8 @@ pub use producer::{
 pub use record::Record;
 pub use share::{ShareConsumer, ShareOptions, ShareRecord};
 pub use statistics::{
-    ConsumerStatistics, HandlerStatistics, Latency, PartitionStatistics, ProducerStatistics, Rate,
-    ShareStatistics, TransactionStatistics,
+    ConsumerStatistics, HandlerStatistics, Latency, PartitionStatistics, ProcessorStatistics,
+    ProducerStatistics, Rate, ShareStatistics, TransactionStatistics,
 };
 pub use tls::Tls;
 

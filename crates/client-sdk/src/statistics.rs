@@ -166,6 +166,22 @@ pub struct ShareStatistics {
     pub buffered_bytes: usize,
 }
 
+/// A snapshot of a [`Processor`](crate::Processor); [`ProcessorHandle::statistics`](crate::ProcessorHandle::statistics) takes it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct ProcessorStatistics {
+    /// The input's lag and rates, and what the handler does. Records of aborted transactions count each time.
+    pub consumer: ConsumerStatistics,
+    /// Transactions that were committed.
+    pub commits: u64,
+    /// Transactions that have failed, after which their records were handled again.
+    pub aborts: u64,
+    /// The keys of all assigned partitions, as of the last transaction.
+    pub state_keys: usize,
+    /// What they use of [`state_bytes`](crate::ProcessorOptions::state_bytes).
+    pub state_bytes: usize,
+}
+
 fn milliseconds<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_f64(duration.div_duration_f64(Duration::from_millis(1)))
 }

@@ -1,40 +1,42 @@
-//! Turns orders into invoices: many at once, and those of one customer in their order.
+//! Keeps the balance of each account, and counts each payment exactly once.
 
 use ottla_client_sdk::typed::Json;
-use ottla_client_sdk::{
-    Client, ConcurrentConsumer, ConsumerRecord, Error, HandlerError, Producer, Record, StartAt,
-};
+use ottla_client_sdk::{ConsumerRecord, HandlerError, Output, Record, State};
 use serde::{Deserialize, Serialize};
 
-/// A value of the topic `orders`. Its key is the customer.
+/// A value of the topic `payments`. Its key is the account.
 #[derive(Debug, Deserialize, Serialize)]
-pub struct Order {
-    pub id: u64,
-    pub quantity: u32,
-    pub unit_cents: u32,
+pub struct Payment {
+    pub cents: i64,
 }
 
-/// A value of the topic `invoices`. After a crash it may be written again, which readers notice by `order_id`.
-#[derive(Debug, Deserialize, PartialEq, Serialize)]
-pub struct Invoice {
-    pub order_id: u64,
-    pub total_cents: u64,
+/// The state of an account, and a value of the topic `balances`.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub struct Balance {
+    pub cents: i64,
+    pub payments: u64,
 }
 
-pub async fn start(client: &Client) -> Result<ConcurrentConsumer, Error> {
-    let producer = client.producer().start().await?;
-    let group = client.consumer().start_at(StartAt::Beginning).group("billing").subscribe(["orders"]);
-    group.concurrent(100).dead_letter_topic("orders.dlq").start(move |record| bill(producer.clone(), record))
-}
-
-async fn bill(producer: Producer, record: ConsumerRecord) -> Result<(), HandlerError> {
-    let order = Json::decode_value::<Order>(&record).map_err(HandlerError::from_decoding)?;
-    let (Some(customer), Some(order)) = (record.key(), order) else {
-        return Err(HandlerError::permanent("an order needs a key and a value"));
+/// The processor's handler. If it fails, or its transaction does, neither the state nor the output changes.
+pub async fn book(
+    record: &ConsumerRecord,
+    state: &mut State,
+    output: &mut Output,
+) -> Result<(), HandlerError> {
+    let payment = Json::decode_value::<Payment>(record).map_err(HandlerError::from_decoding)?;
+    let (Some(account), Some(payment)) = (record.key(), payment) else {
+        return Err(HandlerError::permanent("a payment needs a key and a value"));
     };
-    let total_cents = u64::from(order.quantity) * u64::from(order.unit_cents);
-    let invoice = Json::encode(&Invoice { order_id: order.id, total_cents })?;
-    // The second await is the acknowledgement. Without it, the order could be committed before its invoice is written.
-    producer.send(Record::to("invoices").key(customer).value(&invoice)).await?.await?;
+    let before: Balance = match state.get(account) {
+        Some(stored) => serde_json::from_slice(stored).map_err(HandlerError::fatal)?,
+        None => Balance::default(),
+    };
+    let cents = before
+        .cents
+        .checked_add(payment.cents)
+        .ok_or_else(|| HandlerError::permanent("the balance would overflow"))?;
+    let after = Json::encode(&Balance { cents, payments: before.payments + 1 })?;
+    state.put(account, &after);
+    output.send(Record::to("balances").key(account).value(&after));
     Ok(())
 }

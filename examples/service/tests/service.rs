@@ -1,75 +1,111 @@
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
 
-use billing::{Invoice, Order};
+use billing::{Balance, Payment};
 use ottla_client_sdk::typed::Json;
-use ottla_client_sdk::{Client, ConsumerRecord, NewTopic, Position, Record};
-use ottla_test::{Broker, ErrorCode, Fault};
+use ottla_client_sdk::{Client, NewTopic, Position, Producer, Record};
+use ottla_test::{Broker, Cluster};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-async fn connect(broker: &Broker) -> Result<Client> {
-    let client = Client::connect(broker.address()).await?;
-    for topic in ["orders", "orders.dlq", "invoices"] {
-        client.admin().create_topic(&NewTopic::new(topic).partitions(1)).await?;
+/// A process of the service. Dropping it sends SIGKILL.
+struct Instance(Child);
+
+impl Instance {
+    fn start(brokers: &str, name: &str) -> Result<Instance> {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_billing"));
+        Ok(Instance(command.env("OTTLA_BOOTSTRAP", brokers).env("BILLING_INSTANCE", name).spawn()?))
     }
-    Ok(client)
 }
 
-async fn send(client: &Client, value: &[u8]) -> Result {
-    let producer = client.producer().start().await?;
-    producer.send(Record::to("orders").key("alice").value(value)).await?.await?;
-    Ok(())
+impl Drop for Instance {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).expect("it ends");
+    }
 }
 
-async fn order(client: &Client, id: u64) -> Result {
-    send(client, &Json::encode(&Order { id, quantity: 3, unit_cents: 250 })?).await
+/// Sends payments, and knows which balances they add up to.
+struct Customers {
+    client: Client,
+    producer: Producer,
+    expected: BTreeMap<String, Balance>,
 }
 
-async fn read(client: &Client, topic: &str, offset: i64) -> Result<ConsumerRecord> {
-    let mut consumer = client.consumer().start()?;
-    consumer.assign_topic(topic, Position::Offset(offset)).await?;
-    Ok(tokio::time::timeout(Duration::from_secs(60), consumer.recv()).await??)
+impl Customers {
+    async fn connect(brokers: &str) -> Result<Customers> {
+        let client = Client::connect(brokers).await?;
+        for topic in ["payments", "payments.dlq", "balances"] {
+            client.admin().create_topic(&NewTopic::new(topic).partitions(4)).await?;
+        }
+        Ok(Customers { producer: client.producer().start().await?, client, expected: BTreeMap::new() })
+    }
+
+    async fn pay(&mut self, count: i64) -> Result {
+        for number in 0..count {
+            let (account, cents) = (format!("account-{}", number % 37), number * 7 - 500);
+            let value = Json::encode(&Payment { cents })?;
+            let _delivery = self.producer.send(Record::to("payments").key(&account).value(&value)).await?;
+            let balance = self.expected.entry(account).or_default();
+            *balance = Balance { cents: balance.cents + cents, payments: balance.payments + 1 };
+        }
+        self.producer.flush().await;
+        Ok(())
+    }
+
+    /// Waits for one new balance for each payment, and compares the last ones.
+    async fn check_sums(&self) -> Result {
+        let (mut consumer, mut found) = (self.client.consumer().start()?, BTreeMap::<_, Balance>::new());
+        consumer.assign_topic("balances", Position::Beginning).await?;
+        let deadline = Instant::now() + Duration::from_secs(120);
+        for _ in 0..self.expected.values().map(|balance| balance.payments).sum() {
+            let record = tokio::time::timeout_at(deadline.into(), consumer.recv()).await??;
+            let balance: Balance = Json::decode_value(&record)?.ok_or("a tombstone")?;
+            let account = String::from_utf8(record.key().ok_or("no key")?.to_vec())?;
+            let before = found.insert(account, balance).unwrap_or_default();
+            assert_eq!(balance.payments, before.payments + 1);
+        }
+        assert_eq!(found, self.expected);
+        Ok(())
+    }
 }
 
-async fn invoice(client: &Client, offset: i64) -> Result<Invoice> {
-    Ok(Json::decode_value(&read(client, "invoices", offset).await?)?.ok_or("a tombstone")?)
-}
-
-#[tokio::test]
-async fn a_restart_bills_no_order_twice() -> Result {
-    let broker = Broker::start()?;
-    let client = connect(&broker).await?;
-    for (offset, order_id) in [(0, 7), (1, 8)] {
-        let service = billing::start(&client).await?;
-        order(&client, order_id).await?;
-        assert_eq!(invoice(&client, offset).await?, Invoice { order_id, total_cents: 750 });
-        service.close().await?;
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sums_are_exact_after_kills_of_instances_and_brokers() -> Result {
+    let mut cluster = Cluster::start_with(&[("broker.session.timeout.ms", "3000")])?;
+    let brokers = cluster.address().to_owned();
+    let mut customers = Customers::connect(&brokers).await?;
+    let mut instances =
+        BTreeMap::from([("a", Instance::start(&brokers, "a")?), ("b", Instance::start(&brokers, "b")?)]);
+    for (node, name) in [(1, "a"), (2, "b"), (3, "a")] {
+        // The kills come while the service is at work on these payments.
+        customers.pay(3000).await?;
+        cluster.kill_node(node)?;
+        instances.remove(name);
+        customers.pay(500).await?;
+        instances.insert(name, Instance::start(&brokers, name)?);
+        customers.check_sums().await?;
+        cluster.start_node(node)?;
     }
     Ok(())
 }
 
-#[tokio::test]
-async fn a_refused_invoice_is_retried_before_the_customers_next_one() -> Result {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_garbled_payment_goes_to_the_dead_letter_topic() -> Result {
     let broker = Broker::start()?;
-    let client = connect(&broker).await?;
-    let refusal = Fault::error(ErrorCode::TopicAuthorizationFailed).api("produce").topic("invoices");
-    let _fault = broker.fault(refusal.times(2))?;
-    order(&client, 7).await?;
-    order(&client, 8).await?;
-    let service = billing::start(&client).await?;
-    assert_eq!([invoice(&client, 0).await?.order_id, invoice(&client, 1).await?.order_id], [7, 8]);
-    assert_eq!(service.statistics().handlers.map(|handlers| handlers.retries), Some(2));
-    Ok(())
-}
+    let mut customers = Customers::connect(broker.address()).await?;
+    let _instance = Instance::start(broker.address(), "a")?;
+    customers.producer.send(Record::to("payments").key("account-0").value("three euros")).await?.await?;
+    customers.pay(2).await?;
+    customers.check_sums().await?;
 
-#[tokio::test]
-async fn a_garbled_order_goes_to_the_dead_letter_topic() -> Result {
-    let broker = Broker::start()?;
-    let client = connect(&broker).await?;
-    let _service = billing::start(&client).await?;
-    send(&client, b"three teas").await?;
-    order(&client, 7).await?;
-    assert_eq!(invoice(&client, 0).await?.order_id, 7);
-    assert_eq!(read(&client, "orders.dlq", 0).await?.value(), Some(&b"three teas"[..]));
+    let (mut consumer, mut values) = (customers.client.consumer().start()?, Vec::new());
+    consumer.assign_topic("payments.dlq", Position::Beginning).await?;
+    let keep = |record: ottla_client_sdk::ConsumerRecord| -> Result {
+        values.extend(record.value_bytes());
+        Ok(())
+    };
+    consumer.read_to_end(keep).await?;
+    assert_eq!(values, ["three euros"]);
     Ok(())
 }

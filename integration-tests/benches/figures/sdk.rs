@@ -22,11 +22,15 @@
 //! * **Handlers.** A concurrent consumer with a limit of 500 reads 150,000 records with 10,000 scattered keys
 //!   from one partition. Its handler sleeps for 10 ms, so the ideal is 50,000 records/s. tokio's timer adds
 //!   about 1 ms to each sleep, which counts against the client.
+//! * **Counting.** A processor and Kafka Streams with `exactly_once_v2` and a store in memory count 6 million records with 10,000
+//!   keys in 6 partitions, and write each new count. Both commit every 100 ms. The first half warms up the JVM and is not timed.
+//!   Streams also runs with its cache, which writes only the last count of each key in a transaction.
 
 mod concurrent;
 mod franz;
 mod librdkafka;
 mod own;
+mod processor;
 mod work;
 
 use ottla_client_sdk::{Isolation, NewTopic, Position, TopicPartition};
@@ -65,6 +69,7 @@ pub fn figures(options: &Options, report: &mut Report) {
         add_rows(report, &format!("consuming {load}"), records, &consumed);
     }
     concurrent::figures(options, report, bootstrap);
+    processor::figures(options, report, bootstrap);
 }
 
 /// What producing and consuming cost each client. Another client begins in each turn.

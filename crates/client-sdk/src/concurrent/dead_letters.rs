@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 
 use crate::client::Client;
 use crate::consumer::ConsumerRecord;
-use crate::error::Error;
+use crate::error::{Error, Reason};
 use crate::producer::Producer;
 use crate::record::Record;
 
@@ -41,23 +41,35 @@ impl DeadLetters {
     }
 
     /// Returns when all in-sync replicas have the dead letter.
-    pub async fn write(&self, record: &ConsumerRecord, attempts: u32, message: &str) -> Result<(), Error> {
-        let added = [
-            ("__dlq.errors.topic", record.topic().to_owned()),
-            ("__dlq.errors.partition", record.partition().to_string()),
-            ("__dlq.errors.offset", record.offset().to_string()),
-            ("__dlq.errors.group", self.group.to_string()),
-            ("__dlq.errors.delivery.count", attempts.to_string()),
-            ("__dlq.errors.message", message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned()),
-        ];
-        let added = added.each_ref().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
-        let kept = record.headers().filter(|(name, _)| added.iter().all(|(added, _)| added != name));
-        // It gets a new timestamp: with the record's, retention might delete it at once.
-        let letter = Record { key: record.key(), value: record.value(), ..Record::to(&self.topic) };
-        let letter = kept.chain(added).fold(letter, |letter, (name, value)| letter.header(name, value));
+    pub async fn write(&self, record: &ConsumerRecord, attempts: u32, cause: &Reason) -> Result<(), Error> {
+        let headers = headers(record, &self.group, attempts, cause);
         // The record may have fitted into its own topic only because it was compressed. Every consumer reads gzip.
         let start = || self.client.producer().compression(CompressionType::Gzip.into()).start();
         let producer = self.producer.get_or_try_init(start).await?;
-        producer.send(letter).await?.await.map(drop)
+        producer.send(letter(&self.topic, record, &headers)).await?.await.map(drop)
     }
+}
+
+type Headers = [(&'static str, String); 6];
+
+/// The headers that say where a dead letter is from, and why.
+pub(crate) fn headers(record: &ConsumerRecord, group: &str, attempts: u32, cause: &Reason) -> Headers {
+    let mut message = cause.to_string();
+    message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+    [
+        ("__dlq.errors.topic", record.topic().to_owned()),
+        ("__dlq.errors.partition", record.partition().to_string()),
+        ("__dlq.errors.offset", record.offset().to_string()),
+        ("__dlq.errors.group", group.to_owned()),
+        ("__dlq.errors.delivery.count", attempts.to_string()),
+        ("__dlq.errors.message", message),
+    ]
+}
+
+pub(crate) fn letter<'a>(topic: &'a str, record: &'a ConsumerRecord, headers: &'a Headers) -> Record<'a> {
+    let added = headers.each_ref().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+    let kept = record.headers().filter(|(name, _)| added.iter().all(|(added, _)| added != name));
+    // It gets a new timestamp: with the record's, retention might delete it at once.
+    let letter = Record { key: record.key(), value: record.value(), ..Record::to(topic) };
+    kept.chain(added).fold(letter, |letter, (name, value)| letter.header(name, value))
 }

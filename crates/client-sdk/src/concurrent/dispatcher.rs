@@ -173,7 +173,7 @@ impl Dispatcher {
 
 /// Whether the member keeps trying after this error. Brokers learn of new credentials at different times, and a rebalance
 /// follows when a topic is created again with fewer partitions.
-fn may_pass(error: &Error) -> bool {
+pub(crate) fn may_pass(error: &Error) -> bool {
     error.is_retriable()
         || error.is_unforeseen()
         || matches!(error, Error::Login { .. } | Error::Token { .. } | Error::NoSuchPartition { .. })

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::dead_letters::DeadLetters;
 use crate::consumer::ConsumerRecord;
-use crate::error::Error;
+use crate::error::{Error, Reason};
 use crate::retry::with_jitter;
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
@@ -77,21 +77,95 @@ impl fmt::Display for HandlerError {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RetryPolicy {
+pub(crate) struct RetryPolicy {
     pub attempts_max: u32,
     pub backoff: Duration,
     pub backoff_max: Duration,
 }
 
+impl Default for RetryPolicy {
+    fn default() -> RetryPolicy {
+        RetryPolicy {
+            attempts_max: 10,
+            backoff: Duration::from_millis(100),
+            backoff_max: Duration::from_secs(30),
+        }
+    }
+}
+
 impl RetryPolicy {
+    pub fn check(self) -> Result<(), Error> {
+        let refuse = |text: &str| Err(Error::Options(text.to_owned()));
+        if self.attempts_max == 0 {
+            return refuse("attempts_max must be at least 1");
+        }
+        if self.backoff > self.backoff_max {
+            return refuse("the first pause of retry_backoff must not be longer than its maximum");
+        }
+        Ok(())
+    }
+
+    /// Decides what follows from a failed attempt. `counted` are the attempts that count towards the limit, this one included.
+    pub fn judge<T>(
+        self,
+        record: &ConsumerRecord,
+        attempts: u32,
+        counted: u32,
+        failure: HandlerError,
+        dead_letters: Option<T>,
+    ) -> Verdict<T> {
+        let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
+        let error = failure.to_string();
+        let retries = match failure.severity {
+            Severity::Retriable => counted < self.attempts_max,
+            #[cfg(any(feature = "json", feature = "registry"))]
+            Severity::Outage => true,
+            Severity::Permanent | Severity::Fatal => false,
+        };
+        if retries {
+            tracing::warn!(topic, partition, offset, attempts, error, "the handler has failed; retrying");
+            let until = Instant::now() + with_jitter(self.pause_after(attempts));
+            return Verdict::Outcome(Outcome::RetryAt {
+                until,
+                is_counted: failure.severity == Severity::Retriable,
+            });
+        }
+        let source = failure.cause.into();
+        match dead_letters.filter(|_| failure.severity != Severity::Fatal) {
+            Some(to) => {
+                tracing::warn!(
+                    topic,
+                    partition,
+                    offset,
+                    attempts,
+                    error,
+                    "the record goes to the dead-letter topic"
+                );
+                Verdict::DeadLetter { to, cause: source }
+            }
+            None => {
+                Verdict::Outcome(Outcome::Stop(Error::Handler { topic, partition, offset, attempts, source }))
+            }
+        }
+    }
+
     fn pause_after(self, attempts: u32) -> Duration {
         self.backoff.saturating_mul(2u32.saturating_pow(attempts - 1)).min(self.backoff_max)
     }
 }
 
-pub(super) enum Outcome {
+pub(crate) enum Verdict<T> {
+    Outcome(Outcome),
+    /// The caller has to write it.
+    DeadLetter {
+        to: T,
+        cause: Reason,
+    },
+}
+
+pub(crate) enum Outcome {
     Handled,
-    /// It is acknowledged.
+    /// It is acknowledged, or part of a transaction.
     DeadLetter,
     RetryAt {
         until: Instant,
@@ -112,58 +186,31 @@ pub(super) struct Handler {
 
 impl Handler {
     pub async fn attempt(&self, record: ConsumerRecord, number: u32, counted: u32) -> Outcome {
-        let call = AssertUnwindSafe(async { (self.call)(record.clone()).await }).catch_unwind();
-        let failure = match timeout(self.work_max, call).await {
-            Ok(Ok(Ok(()))) => return Outcome::Handled,
-            Ok(Ok(Err(failure))) => failure,
-            Ok(Err(panic)) => format!("it panicked: {}", panic_text(&*panic)).into(),
-            Err(_elapsed) => format!("it took longer than work_max, {:?}", self.work_max).into(),
-        };
+        let call = async { (self.call)(record.clone()).await };
+        let Err(failure) = guarded(call, self.work_max).await else { return Outcome::Handled };
+        let (dead_letters, source) =
+            match self.retry.judge(&record, number, counted, failure, self.dead_letters.as_ref()) {
+                Verdict::Outcome(outcome) => return outcome,
+                Verdict::DeadLetter { to, cause } => (to, cause),
+            };
         // Boxed, since every task would otherwise have the size of a producer's start.
-        Box::pin(self.handle_failure(&record, number, counted, failure)).await
-    }
-
-    async fn handle_failure(
-        &self,
-        record: &ConsumerRecord,
-        attempts: u32,
-        counted: u32,
-        failure: HandlerError,
-    ) -> Outcome {
+        let Err(last) = Box::pin(dead_letters.write(&record, number, &source)).await else {
+            return Outcome::DeadLetter;
+        };
         let (topic, partition, offset) = (record.topic().to_owned(), record.partition(), record.offset());
-        let error = failure.to_string();
-        let retries = match failure.severity {
-            Severity::Retriable => counted < self.retry.attempts_max,
-            #[cfg(any(feature = "json", feature = "registry"))]
-            Severity::Outage => true,
-            Severity::Permanent | Severity::Fatal => false,
-        };
-        if retries {
-            tracing::warn!(topic, partition, offset, attempts, error, "the handler has failed; retrying");
-            let until = Instant::now() + with_jitter(self.retry.pause_after(attempts));
-            return Outcome::RetryAt { until, is_counted: failure.severity == Severity::Retriable };
-        }
-        let source = failure.cause.into();
-        let Some(dead_letters) = self.dead_letters.as_ref().filter(|_| failure.severity != Severity::Fatal)
-        else {
-            return Outcome::Stop(Error::Handler { topic, partition, offset, attempts, source });
-        };
-        match dead_letters.write(record, attempts, &error).await {
-            Ok(()) => {
-                tracing::warn!(
-                    topic,
-                    partition,
-                    offset,
-                    attempts,
-                    error,
-                    "the record is in the dead-letter topic"
-                );
-                Outcome::DeadLetter
-            }
-            Err(last) => {
-                Outcome::Stop(Error::DeadLetter { topic, partition, offset, source, last: Box::new(last) })
-            }
-        }
+        Outcome::Stop(Error::DeadLetter { topic, partition, offset, source, last: Box::new(last) })
+    }
+}
+
+/// Runs one call of a handler. A panic or a timeout is a failure like any other.
+pub(crate) async fn guarded(
+    call: impl Future<Output = Result<(), HandlerError>>,
+    work_max: Duration,
+) -> Result<(), HandlerError> {
+    match timeout(work_max, AssertUnwindSafe(call).catch_unwind()).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(panic)) => Err(format!("it panicked: {}", panic_text(&*panic)).into()),
+        Err(_elapsed) => Err(format!("it took longer than work_max, {work_max:?}").into()),
     }
 }
 

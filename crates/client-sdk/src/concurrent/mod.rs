@@ -4,15 +4,17 @@
 //! into tasks, and `handler` is one attempt at one record. The member of the group sees all this as [`Work`].
 
 mod backlog;
-mod dead_letters;
+pub(crate) mod dead_letters;
 mod dispatcher;
 mod handler;
 mod options;
 mod work;
 
+pub(crate) use dispatcher::may_pass;
 pub use handler::HandlerError;
+pub(crate) use handler::{Outcome, RetryPolicy, Verdict, guarded};
 pub use options::{ConcurrentOptions, Order};
-pub(crate) use work::Work;
+pub(crate) use work::{HandlerMeters, Work};
 
 use std::sync::Arc;
 

@@ -53,11 +53,7 @@ impl ConcurrentOptions {
             buffer_bytes: 64 << 20,
             ahead_max: limit.saturating_mul(4).max(1000),
             drain_max: Duration::from_secs(20),
-            retry: RetryPolicy {
-                attempts_max: 10,
-                backoff: Duration::from_millis(100),
-                backoff_max: Duration::from_secs(30),
-            },
+            retry: RetryPolicy::default(),
             dead_letter_topic: None,
         }
     }
@@ -164,20 +160,14 @@ impl ConcurrentOptions {
 
     fn check(&self) -> Result<(), Error> {
         let refuse = |text: &str| Err(Error::Options(text.to_owned()));
-        if [self.limit, self.buffer_records, self.buffer_bytes, self.ahead_max].contains(&0)
-            || self.retry.attempts_max == 0
-        {
-            return refuse(
-                "concurrent, buffer_records, buffer_bytes, ahead_max and attempts_max must be at least 1",
-            );
+        self.retry.check()?;
+        if [self.limit, self.buffer_records, self.buffer_bytes, self.ahead_max].contains(&0) {
+            return refuse("concurrent, buffer_records, buffer_bytes and ahead_max must be at least 1");
         }
         if self.group.commit_every.is_none() {
             return refuse(
                 "a concurrent consumer commits finished records by itself: remove commit_every(None)",
             );
-        }
-        if self.retry.backoff > self.retry.backoff_max {
-            return refuse("the first pause of retry_backoff must not be longer than its maximum");
         }
         if let Some(topic) = &self.dead_letter_topic
             && (topic.is_empty() || self.group.subscribed.names.iter().any(|name| name.as_str() == topic))

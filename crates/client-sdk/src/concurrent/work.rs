@@ -23,15 +23,38 @@ pub(crate) struct Work {
     /// Wakes the task that waits in [`Work::drain`].
     pub(super) attempt_ended: Notify,
     pub(super) dispatcher: AtomicWaker,
-    meters: Mutex<Meters>,
+    meters: Mutex<HandlerMeters>,
 }
 
 #[derive(Default)]
-struct Meters {
+pub(crate) struct HandlerMeters {
     records: RateMeter,
     retries: u64,
     dead_letters: u64,
     latency: LatencyMeter,
+}
+
+impl HandlerMeters {
+    pub fn count(&mut self, outcome: &Outcome, took: Duration) {
+        self.latency.add(took);
+        match outcome {
+            Outcome::Handled => self.records.add(1),
+            Outcome::DeadLetter => self.dead_letters += 1,
+            Outcome::RetryAt { .. } => self.retries += 1,
+            Outcome::Stop(_) => {}
+        }
+    }
+
+    pub fn read(&mut self) -> HandlerStatistics {
+        let (records, latency) = (self.records.read(), self.latency.read());
+        HandlerStatistics {
+            records,
+            retries: self.retries,
+            dead_letters: self.dead_letters,
+            latency,
+            ..Default::default()
+        }
+    }
 }
 
 impl Work {
@@ -45,14 +68,7 @@ impl Work {
     }
 
     pub(super) fn count(&self, outcome: &Outcome, took: Duration) {
-        let mut meters = self.meters.lock().expect("no panic under this lock");
-        meters.latency.add(took);
-        match outcome {
-            Outcome::Handled => meters.records.add(1),
-            Outcome::DeadLetter => meters.dead_letters += 1,
-            Outcome::RetryAt { .. } => meters.retries += 1,
-            Outcome::Stop(_) => {}
-        }
+        self.meters.lock().expect("no panic under this lock").count(outcome, took);
     }
 
     pub fn statistics(&self, consumer: &ConsumerShared) -> ConsumerStatistics {
@@ -68,13 +84,10 @@ impl Work {
             statistics.lag.and(statistics.partitions.values().map(|partition| partition.lag).sum());
         let mut meters = self.meters.lock().expect("no panic under this lock");
         statistics.handlers = Some(HandlerStatistics {
-            records: meters.records.read(),
-            retries: meters.retries,
-            dead_letters: meters.dead_letters,
-            latency: meters.latency.read(),
             running: backlog.running(),
             buffered_records: backlog.records,
             buffered_bytes: backlog.bytes,
+            ..meters.read()
         });
         statistics
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-use super::Shared;
 use super::assignment::Assignment;
+use super::{ConsumerRecord, Shared};
 use crate::committed::OffsetAndEpoch;
 use crate::offsets::TopicPartition;
 
@@ -40,6 +40,13 @@ impl Shared {
             self.change(Assignment::rewind);
             self.finished.notify_one();
         }
+    }
+
+    /// Leaves the last returned record out of the next commit, and returns it again. `pauses` also pauses its partition.
+    pub(crate) fn put_back(&self, record: &ConsumerRecord, pauses: bool) {
+        let place = TopicPartition { topic: record.topic_name().clone(), partition: record.partition() };
+        self.change(|assignment| assignment.put_back(&place, record.offset(), pauses));
+        self.finished.notify_one();
     }
 
     /// Waits until all partitions have been removed because only the group knows where they continue. Cancel-safe.

@@ -14,6 +14,7 @@ use crate::concurrent::{ConcurrentOptions, Work};
 use crate::consumer::ConsumerOptions;
 use crate::error::Error;
 use crate::offsets::{Position, TopicPartition};
+use crate::processor::ProcessorOptions;
 use crate::retry::TIMEOUT_MAX;
 
 /// Is notified when partitions are assigned to a member or taken away. They are not read before `assigned` returns, nor
@@ -79,13 +80,13 @@ pub struct GroupOptions {
     pub(super) protocol: GroupProtocol,
     pub(super) server_assignor: Option<Str>,
     pub(super) assignors: Vec<Assignor>,
-    pub(super) instance: Option<Str>,
+    pub(crate) instance: Option<Str>,
     pub(super) session_max: Duration,
     pub(super) rebalance_max: Duration,
     pub(super) heartbeat_every: Duration,
     pub(crate) commit_every: Option<Duration>,
     pub(crate) work_max: Duration,
-    pub(super) listener: Option<Arc<dyn RebalanceListener>>,
+    pub(crate) listener: Option<Arc<dyn RebalanceListener>>,
 }
 
 impl GroupOptions {
@@ -197,6 +198,12 @@ impl GroupOptions {
     /// Options of a member that runs a handler for up to `limit` records at once, and commits only finished work.
     pub fn concurrent(self, limit: usize) -> ConcurrentOptions {
         ConcurrentOptions::new(self, limit)
+    }
+
+    /// Options of a member that keeps state by key, and processes each record exactly once. It ignores [`assignors`](Self::assignors)
+    /// and [`commit_every`](Self::commit_every), and a new group starts at the first record.
+    pub fn processor(self) -> ProcessorOptions {
+        ProcessorOptions::new(self)
     }
 
     /// Starts the member, which joins the group in the background.

@@ -5,7 +5,7 @@ use ottla_client_sdk::typed::Json;
 use ottla_client_sdk::{Client, HandlerError, NewTopic, Partitioner, Position, Record};
 use ottla_integration_tests::kafka::Kafka;
 use ottla_integration_tests::sdk::{
-    QUICK_GROUPS, Rebalancing, client, concurrent, run, subscriptions, until,
+    QUICK_GROUPS, Rebalancing, client, concurrent, processor, run, subscriptions, until,
 };
 
 #[test]
@@ -18,6 +18,18 @@ fn concurrent_consumers_and_changes_of_subscriptions_work_with_kafka() {
         join_all(Rebalancing::ALL.map(|it| concurrent::kills_and_rebalances_lose_nothing(&client, it))).await;
     });
     run(async { a_garbled_record_becomes_a_dead_letter(&client(&address).await).await });
+}
+
+#[test]
+fn processors_count_each_record_once_on_kafka() {
+    let aborts_soon = [("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500")];
+    let kafka = Kafka::start_briefly(&[QUICK_GROUPS, &aborts_soon].concat());
+    run(async {
+        let client = client(&kafka.address().to_string()).await;
+        let protocols = [Rebalancing::Cooperative, Rebalancing::Consumer];
+        join_all(protocols.map(|it| processor::kills_and_rebalances_count_each_record_once(&client, it)))
+            .await;
+    });
 }
 
 async fn a_garbled_record_becomes_a_dead_letter(client: &Client) {

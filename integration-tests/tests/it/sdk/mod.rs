@@ -7,6 +7,7 @@ mod consumer_protocol;
 mod health;
 mod partitioners;
 mod positions;
+mod processor;
 mod rebalances;
 mod share;
 mod statistics;

@@ -60,6 +60,16 @@ impl Assignment {
         self.forget_removed();
     }
 
+    /// Moves a partition back to a record that was returned and is not committed.
+    pub fn put_back(&mut self, place: &TopicPartition, offset: i64, pauses: bool) {
+        self.removed.update();
+        // If the partition was removed and assigned again, this offset may be ahead of its position. The commit fails then, and rewinds.
+        if !self.removed.has_uncommitted && self.places.contains_key(place) {
+            self.add(&[(place.clone(), Position::Offset(offset).into())]);
+            self.places.get_mut(place).expect("it was just added").paused |= pauses;
+        }
+    }
+
     /// The records of the partitions removed so far are not part of the next transaction.
     pub fn forget_removed(&mut self) {
         self.removed = Removed::default();
