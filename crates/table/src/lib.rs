@@ -14,6 +14,7 @@
 //!
 //! [`status`] and [`verify`] only read.
 
+mod budget;
 mod catalog;
 mod columns;
 mod commit;

@@ -15,6 +15,7 @@ mod vended;
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_bucket::SharedPlace;
@@ -29,6 +30,7 @@ pub use self::rest::RestOptions;
 pub(crate) use self::security::check_table as check_encryption;
 pub(crate) use self::store::Store;
 use self::store::{Files, Places};
+use crate::budget::Pool;
 use crate::iceberg::metadata::{Definition, Metadata};
 use crate::iceberg::update::Update;
 
@@ -73,6 +75,12 @@ impl Host for System {
     }
 }
 
+/// A merge takes seconds, unless its store or catalog hangs.
+const MERGE_STALL: Duration = Duration::from_secs(30);
+/// About what a merge holds, and room for two that have stalled.
+const MERGE_BYTES: usize = 48 << 20;
+const STALLED_MERGES_BYTES_MAX: usize = 100 << 20;
+
 /// The destination of a process's tables, with the limits that they share.
 #[derive(Clone)]
 pub struct Warehouse {
@@ -80,8 +88,8 @@ pub struct Warehouse {
     pub(crate) catalog: Arc<dyn Catalog>,
     pub(crate) host: Arc<dyn Host>,
     pub(crate) requests: Arc<Semaphore>,
-    /// Held while data files are in memory for a merge.
-    pub(crate) merges: Arc<Semaphore>,
+    /// Has one slot, for the merge whose data files are in memory.
+    pub(crate) merges: Arc<Pool>,
     /// Held while a file is converted to new types. A merge may wait for that table, so it has its own permit.
     pub(crate) conversions: Arc<Semaphore>,
     /// Held while offsets are read from data files. Commits wait for that, so it must not wait for a merge.
@@ -119,9 +127,15 @@ impl Warehouse {
     }
 
     pub(crate) fn new(shown: &str, catalog: Arc<dyn Catalog>, host: Arc<dyn Host>) -> Self {
-        let [requests, merges, conversions, position_checks] =
-            [REQUESTS_MAX, 1, 1, 1].map(|permits| Arc::new(Semaphore::new(permits)));
+        let [requests, conversions, position_checks] =
+            [REQUESTS_MAX, 1, 1].map(|permits| Arc::new(Semaphore::new(permits)));
+        let merges = Arc::new(Pool::new(1, STALLED_MERGES_BYTES_MAX).stalled_after(MERGE_STALL));
         Self { shown: printable(shown).into(), catalog, host, requests, merges, conversions, position_checks }
+    }
+
+    /// Runs one merge at a time, except beside those that have stalled.
+    pub(crate) async fn merge<T>(&self, work: impl Future<Output = T>) -> T {
+        self.merges.run(MERGE_BYTES, work).await
     }
 
     pub(crate) async fn load(&self, name: &str, is_writer: bool) -> Result<Option<Metadata>, TableError> {

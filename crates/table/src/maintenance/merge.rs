@@ -139,13 +139,15 @@ impl Table {
     }
 
     async fn merge_files(&self, group: &Group) -> Result<StagedFile, TableError> {
-        let _permit = self.warehouse.merges.acquire().await;
-        let mut merger = Merger::new(self.state.columns.schema(), group.day)?;
-        for (path, _) in &group.files {
-            merger = self.merge_file(merger, path, Vec::new()).await?;
-        }
-        self.write_merged(merger, group.files.iter().map(|(_, size)| size.count).sum(), &group.files[0].0)
-            .await
+        let merge = async {
+            let mut merger = Merger::new(self.state.columns.schema(), group.day)?;
+            for (path, _) in &group.files {
+                merger = self.merge_file(merger, path, Vec::new()).await?;
+            }
+            self.write_merged(merger, group.files.iter().map(|(_, size)| size.count).sum(), &group.files[0].0)
+                .await
+        };
+        self.warehouse.merge(merge).await
     }
 
     /// `rows` is what the manifests say that the inputs have.

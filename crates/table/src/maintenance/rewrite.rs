@@ -31,8 +31,11 @@ struct Replacement {
 impl Table {
     /// Returns whether there may be more to rewrite.
     pub(super) async fn rewrite(&mut self) -> Result<bool, TableError> {
+        self.warehouse.clone().merge(self.rewrite_in_turn()).await
+    }
+
+    async fn rewrite_in_turn(&mut self) -> Result<bool, TableError> {
         // Commits wait for the lock, so it must not be held while other tables are merged.
-        let _permit = self.warehouse.merges.clone().acquire_owned().await;
         let _exclusive = self.rewriting.clone().lock_owned().await;
         self.refresh().await?;
         // A merge would drop the former columns, whose values the writer has yet to convert.

@@ -4,7 +4,6 @@
 //! table that is idle or paused holds no rows, and every failure is handled by reading from the table's
 //! position again.
 
-mod budget;
 mod consent;
 mod fit;
 mod remembered;
@@ -29,8 +28,8 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::budget::Pool;
 use self::task::Task;
+use crate::budget::Pool;
 use crate::commit::Recovery;
 use crate::decoding::Decoding;
 use crate::lag_group::{LagGroup, PUBLISH_INTERVAL};

@@ -9,11 +9,11 @@ use ottla_client_sdk::Error;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
-use super::budget::Slot;
 use super::fit::{Fit, check_rounding};
 use super::remembered::Remembered;
 use super::replaced::ReplacedRows;
 use super::round::{FETCH_BYTES, PendingCommit};
+use crate::budget::Slot;
 use crate::catalog::TableError;
 use crate::commit::{StagedFile, Table};
 use crate::data::{DataError, Identity, Writer};

@@ -60,8 +60,21 @@ fn a_check_of_the_position_does_not_wait_for_a_merge() {
     let (world, writer) = table_with(Mode::Append, true, 4);
     let mut table = writer.table();
     run_all(&world, &[Compact, Expire]);
-    let _merge = table.warehouse.merges.clone().try_acquire_owned().unwrap();
+    let merges = table.warehouse.merges.clone();
+    let _merge = merges.try_acquire().unwrap();
     finish(table.refresh()).unwrap();
+}
+
+#[test]
+fn a_merge_that_hangs_does_not_hold_up_the_next_one() {
+    let warehouse = table_with(Mode::Append, true, 1).0.warehouse();
+    finish(async {
+        tokio::select! {
+            biased;
+            () = warehouse.merge(std::future::pending()) => unreachable!("it hangs"),
+            () = warehouse.merge(async {}) => {}
+        }
+    });
 }
 
 #[test]

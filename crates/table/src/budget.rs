@@ -10,23 +10,29 @@ use futures_util::future::poll_immediate;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// A wait that takes longer releases its slot.
+/// By default, a wait that takes longer releases its slot.
 const STALL: Duration = Duration::from_millis(500);
 
-pub(super) struct Pool {
+pub(crate) struct Pool {
     slots: Semaphore,
     /// One permit per KiB that stalled tables may hold together.
     stalled: Semaphore,
+    stall: Duration,
 }
 
-pub(super) struct Slot<'a> {
+pub(crate) struct Slot<'a> {
     pool: &'a Pool,
     permit: Option<SemaphorePermit<'a>>,
 }
 
 impl Pool {
     pub fn new(slots: usize, stalled_bytes_max: usize) -> Pool {
-        Pool { slots: Semaphore::new(slots), stalled: Semaphore::new(stalled_bytes_max >> 10) }
+        Pool { slots: Semaphore::new(slots), stalled: Semaphore::new(stalled_bytes_max >> 10), stall: STALL }
+    }
+
+    /// For work that normally takes longer than [`STALL`].
+    pub fn stalled_after(self, stall: Duration) -> Pool {
+        Pool { stall, ..self }
     }
 
     pub async fn acquire(&self) -> Slot<'_> {
@@ -64,7 +70,7 @@ impl<'a> Slot<'a> {
             return (output, None);
         }
         loop {
-            if let Ok(output) = timeout(STALL, &mut work).await {
+            if let Ok(output) = timeout(self.pool.stall, &mut work).await {
                 return (output, None);
             }
             // It does not queue for the bytes, because a large request would block all smaller ones.
