@@ -322,7 +322,9 @@ impl Admin {
             let result = result.ok_or_else(|| resource.refused(ErrorCode::UnknownServerError, None))?;
             check(result.error_code, |code| resource.refused(code, result.error_message.as_ref()))
         };
-        self.ask_about(via, &request, INCREMENTAL_ALTER_CONFIGS_VERSIONS, judge).await?;
+        self.ask_about(via, &request, INCREMENTAL_ALTER_CONFIGS_VERSIONS, judge)
+            .await
+            .map_err(super::as_validation_if(validate_only))?;
         Ok(())
     }
 

@@ -280,3 +280,13 @@ fn unless_done_before<R>(answer: Result<R, Error>, retries: &Retries, done: Erro
         answer => answer.map(|_response| ()),
     }
 }
+
+/// Names the timeout of a request that is only validated, so that it is not mistaken for a change that may have been made.
+fn as_validation_if(validate_only: bool) -> impl FnOnce(Error) -> Error {
+    move |error| match error {
+        Error::TimedOut { after, last, .. } if validate_only => {
+            Error::TimedOut { what: "the validation".to_owned(), after, last }
+        }
+        other => other,
+    }
+}

@@ -244,7 +244,9 @@ impl Admin {
                 .iter()
                 .try_for_each(|result| refused(&what, result.error_code, result.error_message.as_ref()))
         };
-        self.ask_controller(&request, UPDATE_FEATURES_VERSIONS, judge).await?;
+        self.ask_controller(&request, UPDATE_FEATURES_VERSIONS, judge)
+            .await
+            .map_err(super::as_validation_if(validate_only))?;
         Ok(())
     }
 }

@@ -240,7 +240,8 @@ impl Admin {
         };
         if topic.validate_only {
             // No earlier attempt can have created it.
-            return self.ask_controller(&request, CREATE_TOPICS_VERSIONS, judge).await.map(|_response| ());
+            let validated = self.ask_controller(&request, CREATE_TOPICS_VERSIONS, judge).await;
+            return validated.map(|_response| ()).map_err(super::as_validation_if(true));
         }
         self.tell_controller(&request, CREATE_TOPICS_VERSIONS, judge, ErrorCode::TopicAlreadyExists).await
     }
@@ -308,7 +309,7 @@ impl Admin {
         let grown =
             self.ask_controller_within(&mut retries, &request, CREATE_PARTITIONS_VERSIONS, judge).await;
         if *validate_only {
-            return grown.map(|_response| ());
+            return grown.map(|_response| ()).map_err(super::as_validation_if(true));
         }
         let grown = unless_done_before(grown, &retries, ErrorCode::InvalidPartitions);
         // The same error code means that it has more partitions than that.

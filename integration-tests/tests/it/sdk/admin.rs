@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_client_sdk::{Client, ConfigChange, ErrorCode, NewTopic, Resource};
+use ottla_client_sdk::{Client, ConfigChange, ErrorCode, Fault, NewTopic, Resource};
 use ottla_integration_tests::sdk::{HEARTBEAT, TIMEOUT, client, run, until};
 use ottla_integration_tests::{Broker, BrokerOptions, wait_until};
 
@@ -86,6 +86,28 @@ fn lists_of_groups_and_transactions_fail_while_all_brokers_are_fenced() {
         for error in [groups.err(), ids.err(), transactions.err()] {
             let error = error.expect("no coordinator");
             assert!(error.to_string().contains("no broker is online"), "{error}");
+        }
+    });
+}
+
+#[test]
+fn the_timeout_of_a_validation_is_not_reported_as_that_of_a_change() {
+    let broker = Broker::start_with(&[("ottla.faults.enable", "true")]);
+    run(async {
+        let fault = Fault::error(ErrorCode::RequestTimedOut).api("CreateTopics");
+        client(&broker.bootstrap()).await.admin().add_fault(&fault).await.expect("a rule");
+        let admin = Client::options(&broker.bootstrap())
+            .call_max(Duration::from_secs(2))
+            .connect()
+            .await
+            .expect("a broker")
+            .admin();
+        for (validate_only, subject) in [(true, "the validation"), (false, "CreateTopics")] {
+            let error = admin
+                .create_topic(&NewTopic::new("t").validate_only(validate_only))
+                .await
+                .expect_err("a timeout");
+            assert!(error.to_string().starts_with(&format!("{subject} did not succeed")), "{error}");
         }
     });
 }
