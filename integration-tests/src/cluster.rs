@@ -129,7 +129,13 @@ impl Node {
     /// The response of `/readyz`; `None` if there is none.
     #[must_use]
     pub fn health(&self) -> Option<(u16, String)> {
-        http::get(self.http_port, "/readyz").ok()
+        self.get("/readyz")
+    }
+
+    /// The status and the body of a path on its HTTP listener; `None` without a response.
+    #[must_use]
+    pub fn get(&self, path: &str) -> Option<(u16, String)> {
+        http::get(self.http_port, path).ok()
     }
 
     /// The value of a metric without labels; `None` if it is not reported.

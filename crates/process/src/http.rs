@@ -165,7 +165,7 @@ impl HttpServer {
     }
 
     /// From now on `routes` answer for `path` and everything below it, on a thread of their own. They see whole paths, and the peer as
-    /// `ConnectInfo<SocketAddr>`.
+    /// `ConnectInfo<SocketAddr>`. They replace earlier routes for the same path.
     pub fn mount(&self, path: &'static str, routes: Router) {
         self.mounts.add(path, routes);
     }

@@ -5,6 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use axum::Router;
+use axum::http::StatusCode;
 use ottla_broker_node::config::{BrokerConfig, SecurityProtocol};
 use ottla_broker_node::limits::CONSOLE_BYTES_MAX;
 use ottla_broker_services::security::authentication::has_groups;
@@ -43,6 +45,14 @@ pub(super) fn check(config: &BrokerConfig) -> anyhow::Result<()> {
     }
 }
 
+/// Until [`mount`] is called, visitors are told that the broker is starting.
+pub(super) fn reserve(http: &HttpServer) {
+    let starting = async || {
+        (StatusCode::SERVICE_UNAVAILABLE, "the broker is starting; /readyz shows what it is waiting for\n")
+    };
+    http.mount(PATH, Router::new().fallback(starting));
+}
+
 /// `bound` has the addresses of the listeners for clients.
 pub(super) fn mount(config: &BrokerConfig, http: Option<&HttpServer>, bound: &[SocketAddr]) {
     let Some(http) = http else {
@@ -51,7 +61,9 @@ pub(super) fn mount(config: &BrokerConfig, http: Option<&HttpServer>, bound: &[S
         }
         return;
     };
-    let Some(console) = console(config, http.address(), bound) else { return };
+    let Some(console) = console(config, http.address(), bound) else {
+        return http.mount(PATH, Router::new());
+    };
     announce(
         config,
         &console,

@@ -148,6 +148,9 @@ async fn run(config: BrokerConfig, main: &Runtime, started: Instant) -> anyhow::
             http.scheme(),
             http.address()
         );
+        if console_port.is_none() {
+            console::reserve(http);
+        }
     }
     let ready = |broker: &Broker| {
         match console_port {

@@ -24,7 +24,9 @@ pub(super) struct Mounts {
 
 impl Mounts {
     pub(super) fn add(&self, path: &'static str, routes: Router) {
-        self.routes.lock().expect("no panic under this lock").push((path, routes));
+        let mut all = self.routes.lock().expect("no panic under this lock");
+        all.retain(|(base, _)| *base != path);
+        all.push((path, routes));
     }
 
     fn routes_for(&self, path: &str) -> Option<Router> {

@@ -143,3 +143,17 @@ fn the_last_broker_keeps_the_connection_of_librdkafka_and_serves_reads() {
     assert_eq!(detours, (1..=3).filter(|id| *id != leader).collect());
     assert!(!records(&client.fetch(&topic, 0, 11)).is_empty());
 }
+
+#[test]
+fn the_console_of_a_broker_without_a_quorum_says_that_it_is_starting() {
+    let mut cluster = Cluster::prepare_combined(&[("ottla.console.enable", "false")]);
+    cluster.brokers[1].start();
+    let (status, text) = wait_until(TIMEOUT, "the HTTP listener", || {
+        cluster.brokers[1].get("/console/").filter(|it| it.0 != 404)
+    });
+    assert!(status == 503 && text.starts_with("the broker is starting"), "{status} {text}");
+    [0, 2].into_iter().for_each(|index| cluster.brokers[index].start());
+    wait_until(TIMEOUT, "the end of the start", || {
+        cluster.brokers[1].get("/console/").filter(|it| it.0 == 404)
+    });
+}
