@@ -14,7 +14,7 @@ use crate::offsets::{self, TopicPartition};
 /// effect whether or not it is awaited. Positions other than offsets are looked up in the background. **Await this before
 /// you rely on [`Position::End`](crate::Position::End) or a timestamp**: every record that is written afterwards is read.
 ///
-/// Awaiting it fails for a topic or partition that does not exist or must not be read, with [`Error::NotAssigned`] if the
+/// Awaiting a lookup fails for a topic or partition that does not exist or must not be read, with [`Error::NotAssigned`] if the
 /// partition has been taken away, and with [`Error::TimedOut`] after [`call_max`](crate::ClientOptions::call_max).
 pub struct PendingSeek {
     pub(super) shared: Arc<Shared>,

@@ -388,6 +388,7 @@ impl Member {
         let membership = &self.handle.condition.membership;
         match said {
             Ok(()) => membership.clear(),
+            Err(error) if error.code() == Some(ErrorCode::RebalanceInProgress) => membership.clear(),
             Err(error) if coordinator::is_coordinator_error(error) || error.is_retriable() => {
                 membership.note(error)
             }

@@ -56,8 +56,19 @@ pub(super) struct Restored {
     pub topic_id: Uuid,
     /// The state includes the records before this offset.
     pub offset: i64,
-    /// Whether the group's committed offset is missing or lower.
-    pub is_ahead_of_group: bool,
+    /// Where reading continues; `None` for a new group.
+    pub position: Option<i64>,
+}
+
+/// What a partition of the changelog says about its state.
+#[derive(Clone, Copy)]
+enum Found {
+    /// It is new, or an operator has deleted its checkpoint.
+    Nothing,
+    /// It has no checkpoint, and its first records are gone.
+    Truncated,
+    /// The last one, and the number of keys before it.
+    Checkpoint(Checkpoint, usize),
 }
 
 pub(super) struct Changelog {
@@ -81,14 +92,19 @@ impl Changelog {
         let input = self.client.refresh_topic(&self.input).await?;
         self.prepare(&input, committed.keys().any(|place| place.topic == self.input)).await?;
 
-        let mut found: BTreeMap<_, (State, Option<Checkpoint>)> =
-            places.iter().map(|place| (place.partition, Default::default())).collect();
+        let own = |partition| TopicPartition::new(&self.topic, partition);
         let mut consumer = self.client.consumer().start_at(StartAt::Nowhere).start()?;
-        consumer.assign(
-            found.keys().map(|index| (TopicPartition::new(&self.topic, *index), Position::Beginning)),
-        );
+        consumer.assign(places.iter().map(|place| (own(place.partition), Position::Beginning))).await?;
+        let begin = |place: &TopicPartition| {
+            let is_truncated = consumer.position(&own(place.partition)) > Some(0);
+            (
+                place.partition,
+                (State::default(), if is_truncated { Found::Truncated } else { Found::Nothing }),
+            )
+        };
+        let mut partitions: BTreeMap<_, _> = places.iter().map(begin).collect();
         let apply = |record: ConsumerRecord| {
-            let (state, checkpoint) = found.get_mut(&record.partition()).expect("an assigned partition");
+            let (state, found) = partitions.get_mut(&record.partition()).expect("an assigned partition");
             let unusable = || {
                 self.error(format!(
                     "offset {} of partition {} was not written by a processor",
@@ -96,14 +112,17 @@ impl Changelog {
                     record.partition()
                 ))
             };
-            match record.key().ok_or_else(unusable)? {
-                CHECKPOINT_KEY => {
-                    *checkpoint =
-                        record.value().map(|it| Checkpoint::decode(it).ok_or_else(unusable)).transpose()?
+            match (record.key().ok_or_else(unusable)?, record.value()) {
+                (CHECKPOINT_KEY, None) => *found = Found::Nothing,
+                (CHECKPOINT_KEY, Some(value)) => {
+                    *found = Found::Checkpoint(
+                        Checkpoint::decode(value).ok_or_else(unusable)?,
+                        state.entries().len(),
+                    );
                 }
-                key => {
+                (key, value) => {
                     used_bytes -= state.bytes();
-                    state.restore(key, record.value());
+                    state.restore(key, value);
                     used_bytes += state.bytes();
                 }
             }
@@ -111,20 +130,22 @@ impl Changelog {
         };
         consumer.read_to_end(apply).await?;
 
-        let restored = |(partition, (state, checkpoint)): (i32, (State, _))| {
+        let restored = |(partition, (state, found)): (i32, (State, Found))| {
             let place = TopicPartition { topic: self.input.clone(), partition };
             let committed = committed.get(&place).map(|it| it.offset);
-            let offset = start(checkpoint, state.entries().len(), input.id, committed)
+            let offset = start(found, input.id, committed)
                 .map_err(|problem| self.error(format!("partition {partition} {problem}")))?;
-            Ok(Restored {
-                partition,
-                state,
-                topic_id: input.id,
-                offset,
-                is_ahead_of_group: offset > committed.unwrap_or(0),
-            })
+            if offset > committed.unwrap_or(0) {
+                tracing::warn!(
+                    %place,
+                    offset,
+                    "the group's committed offset is missing or behind the state; continuing at the state's offset. To process the input again, delete the group and the changelog"
+                );
+            }
+            let position = committed.max((offset > 0).then_some(offset));
+            Ok(Restored { partition, state, topic_id: input.id, offset, position })
         };
-        found.into_iter().map(restored).collect()
+        partitions.into_iter().map(restored).collect()
     }
 
     pub fn check_size(&self, used_bytes: usize) -> Result<(), Error> {
@@ -200,23 +221,22 @@ impl Changelog {
 }
 
 /// The offset before which a restored state includes the input, or why it cannot be used.
-fn start(
-    checkpoint: Option<Checkpoint>,
-    keys: usize,
-    topic_id: Uuid,
-    committed: Option<i64>,
-) -> Result<i64, String> {
-    match checkpoint {
-        Some(checkpoint) if checkpoint.keys != keys => Err(format!(
+fn start(found: Found, topic_id: Uuid, committed: Option<i64>) -> Result<i64, String> {
+    match found {
+        Found::Truncated if committed > Some(0) => Err(format!("has lost its records. {TO_ACCEPT}")),
+        Found::Nothing | Found::Truncated => Ok(0),
+        Found::Checkpoint(checkpoint, keys) if checkpoint.keys != keys => Err(format!(
             "should have {} keys, but has {keys}: records were deleted, or another program has written to it. {TO_ACCEPT}",
             checkpoint.keys
         )),
-        Some(checkpoint) if checkpoint.topic_id == topic_id => Ok(checkpoint.offset),
+        Found::Checkpoint(checkpoint, _) if checkpoint.topic_id == topic_id => Ok(checkpoint.offset),
         // A copy of the cluster has other ids, but keeps the committed offsets.
-        Some(_) if committed.is_none() => Err(format!(
-            "belongs to an earlier input topic of the same name. To start with an empty state, delete the changelog. {TO_ACCEPT}"
+        Found::Checkpoint(checkpoint, _) if committed >= Some(checkpoint.offset) => Ok(0),
+        Found::Checkpoint(checkpoint, _) => Err(format!(
+            "includes an earlier input topic of the same name, or that of another cluster, up to offset {}. To start with an empty \
+             state, delete the group and the changelog. {TO_ACCEPT}, and set the group's offset",
+            checkpoint.offset
         )),
-        Some(_) | None => Ok(0),
     }
 }
 
@@ -228,13 +248,19 @@ mod tests {
     fn a_checkpoint_decides_where_the_input_continues() {
         let (id, other) = (Uuid([1; 16]), Uuid([2; 16]));
         let checkpoint =
-            Checkpoint::decode(Checkpoint { topic_id: id, offset: 9, keys: 2 }.encode().as_bytes());
-        assert_eq!(start(checkpoint, 2, id, None), Ok(9));
-        assert_eq!(start(checkpoint, 2, other, Some(3)), Ok(0));
-        assert_eq!(start(None, 2, id, Some(3)), Ok(0));
-        assert!(start(checkpoint, 1, id, Some(9)).unwrap_err().starts_with("should have 2 keys, but has 1"));
+            Checkpoint::decode(Checkpoint { topic_id: id, offset: 9, keys: 2 }.encode().as_bytes()).unwrap();
+        let whole = Found::Checkpoint(checkpoint, 2);
+        assert_eq!(start(whole, id, None), Ok(9));
+        assert_eq!(start(whole, other, Some(9)), Ok(0));
+        assert_eq!(start(Found::Nothing, id, Some(3)), Ok(0));
+        let refusal = |found, id, committed| start(found, id, committed).unwrap_err();
         assert!(
-            start(checkpoint, 2, other, None).unwrap_err().starts_with("belongs to an earlier input topic")
+            refusal(Found::Checkpoint(checkpoint, 1), id, Some(9))
+                .starts_with("should have 2 keys, but has 1")
         );
+        assert!(refusal(Found::Truncated, id, Some(9)).starts_with("has lost its records"));
+        for committed in [None, Some(0)] {
+            assert!(refusal(whole, other, committed).starts_with("includes an earlier input topic"));
+        }
     }
 }

@@ -73,17 +73,13 @@ impl RebalanceListener for Listener {
                     return std::future::pending().await;
                 }
             };
-            let mut positions = Vec::new();
-            for it in restored.iter().filter(|it| it.is_ahead_of_group) {
+            // The offsets that the member has fetched are outdated if it has lost its session since.
+            let position = |it: &Restored| {
                 let place =
                     TopicPartition { topic: self.shared.changelog.input.clone(), partition: it.partition };
-                tracing::warn!(
-                    %place,
-                    offset = it.offset,
-                    "the group's committed offset is missing or behind the state; continuing at the state's offset. To process the input again, delete the group and the changelog"
-                );
-                positions.push((place, Position::Offset(it.offset)));
-            }
+                Some((place, Position::Offset(it.position?)))
+            };
+            let positions = restored.iter().filter_map(position).collect();
             self.tell(Event::Restored(restored));
             self.shared.restore_failure.clear();
             positions

@@ -107,9 +107,10 @@ where
     /// cannot fix, such as a missing permission. Brokers that cannot be reached, failed authentication and missing topics are logged, and
     /// do not stop the processor.
     pub async fn run_until(self, shutdown: impl Future) -> Result<(), Error> {
-        let Processor { handler, mut runner, events, drain_max, .. } = self;
+        let Processor { handler, mut runner, handle, events, drain_max } = self;
         let drained = async {
             shutdown.await;
+            handle.group.note_stop(&Error::Closed("processor"));
             let _ended = events.send(Event::Stop(Ok(())));
             sleep(drain_max).await;
             tracing::warn!(

@@ -55,7 +55,8 @@ impl ProcessorOptions {
     }
 
     /// Memory for the state of all assigned partitions; 1 GiB by default. An entry counts with its key, its value and 100 bytes. Beyond
-    /// the limit the processor stops with [`Error::State`], and loses nothing. Allow for the partitions of instances that fail.
+    /// the limit the processor stops with [`Error::State`], and loses nothing. Allow for the partitions of instances that fail, and
+    /// for deleted keys, which a restoration holds for a moment until the changelog is compacted.
     pub fn state_bytes(mut self, bytes: usize) -> Self {
         self.state_bytes = bytes;
         self

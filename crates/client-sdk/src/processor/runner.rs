@@ -53,7 +53,7 @@ pub(super) struct Runner {
     output: Output,
     /// `None` if no record was returned since the last transaction.
     pending: Option<Pending>,
-    /// Halved when a broker rejects a record of a transaction, until the input record that has caused it is alone.
+    /// Halved when a transaction fails, until it can be written in time, or a record whose results are rejected is alone.
     records_max: usize,
     backoff: Backoff,
 }
@@ -276,12 +276,12 @@ impl Runner {
         let Some(Pending { records, last: (index, dead_letter), .. }) = &self.pending else { return Ok(()) };
         let (records, index, dead_letter) = (*records, *index, dead_letter.clone());
         let last_offset = self.partitions.get(&index).map(|it| it.offset - 1);
-        match self.commit().await {
-            Ok(()) => {
-                (self.records_max, self.backoff) = (self.records_max.saturating_mul(2), Backoff::default())
-            }
+        let result = self.commit().await;
+        self.records_max =
+            if result.is_ok() { self.records_max.saturating_mul(2) } else { (records / 2).max(1) };
+        match result {
+            Ok(()) => self.backoff = Backoff::default(),
             Err(Error::Aborted { cause: Some(cause), .. }) if records > 0 && is_rejection(&cause) => {
-                self.records_max = (records / 2).max(1);
                 let Some((partition, offset)) =
                     self.partitions.get_mut(&index).zip(last_offset).filter(|_| records == 1)
                 else {
@@ -291,7 +291,10 @@ impl Runner {
                     let topic = self.shared.changelog.input.to_string();
                     return Err(Error::DeadLetter { topic, partition: index, offset, source, last: cause });
                 }
-                partition.failing = Some(Failing { offset, rejection: Some(*cause), ..Failing::default() });
+                // A later record may have paused the partition.
+                let paused_until = partition.failing.as_ref().and_then(|it| it.paused_until);
+                partition.failing =
+                    Some(Failing { offset, paused_until, rejection: Some(*cause), ..Failing::default() });
             }
             Err(error) => {
                 self.shared.commit_failure.note(&error);

@@ -161,6 +161,19 @@ fn records_that_fail_or_whose_results_are_rejected_become_dead_letters() {
 }
 
 #[test]
+fn a_partition_resumes_if_results_are_rejected_while_a_later_record_waits_for_its_retry() {
+    with_input(async |client, options| {
+        write(client, 0, "LEa").await;
+        let pause = Duration::from_secs(1);
+        let _running = Running::start(
+            with_dead_letters(client, options.attempts_max(2).retry_backoff(pause, pause)).await,
+            fail,
+        );
+        until_shown(client, "a1").await;
+    });
+}
+
+#[test]
 fn a_processor_that_stops_commits_up_to_the_failed_record() {
     with_input(async |client, options| {
         write(client, 0, "aaFa").await;
@@ -228,6 +241,16 @@ fn a_changelog_that_does_not_match_its_input_is_refused() {
             .await
             .unwrap();
         expect_refusal(&options, "should have 2 keys, but has 1").await;
+        admin
+            .alter_configs(&changelog, &[ConfigChange::Set("cleanup.policy".into(), "delete".into())])
+            .await
+            .unwrap();
+        admin.delete_records(&TopicPartition::new(CHANGELOG, 0), -1).await.unwrap();
+        admin
+            .alter_configs(&changelog, &[ConfigChange::Set("cleanup.policy".into(), "compact".into())])
+            .await
+            .unwrap();
+        expect_refusal(&options, "has lost its records").await;
         admin.create_partitions("t", 3).await.unwrap();
         expect_refusal(&options, "its number of partitions is 2").await;
         admin.delete_topic(CHANGELOG).await.unwrap();
@@ -238,11 +261,14 @@ fn a_changelog_that_does_not_match_its_input_is_refused() {
 #[test]
 fn the_state_of_a_deleted_input_is_not_applied_to_its_successor() {
     with_input(async |client, options| {
-        process(client, &options, "aa", "a2").await;
+        write(client, 0, "aa").await;
+        let running = Running::counting(options.clone());
+        until_shown(client, "a2").await;
         client.admin().delete_topic("t").await.unwrap();
         client.admin().create_topic(&NewTopic::new("t").partitions(2)).await.unwrap();
-        until(async || client.admin().committed_offsets("g").await.unwrap().is_empty()).await;
-        expect_refusal(&options, "belongs to an earlier input topic").await;
+        write(client, 0, "a").await;
+        assert!(matches!(running.failure().await, Error::State { .. }));
+        expect_refusal(&options, "includes an earlier input topic").await;
         let producer = client.producer().start().await.unwrap();
         producer
             .send(Record::to(CHANGELOG).partition(0).key("__ottla.checkpoint"))
@@ -250,6 +276,6 @@ fn the_state_of_a_deleted_input_is_not_applied_to_its_successor() {
             .unwrap()
             .await
             .unwrap();
-        process(client, &options, "a", "a3").await;
+        process(client, &options, "", "a3").await;
     });
 }
