@@ -61,13 +61,8 @@ fn decimals_keep_their_value_or_are_refused() {
     for kind in [r#""type":"bytes""#, r#""type":"fixed","name":"F","size":4"#] {
         check(&of(kind, 6, 2), "-12.5", &of(kind, 9, 4), "-12.5000");
         check(&of(kind, 9, 4), "-12.5", &of(kind, 3, 1), "-12.5");
-        check(
-            &of(kind, 9, 4),
-            "1.005",
-            &of(kind, 9, 2),
-            r#""1.0050" has more than 2 digits after the point"#,
-        );
-        check(&of(kind, 9, 2), "100", &of(kind, 4, 2), r#""100.00" has more than 2 digits before the point"#);
+        check(&of(kind, 9, 4), "1.005", &of(kind, 9, 2), "1.0050 has more than 2 digits after the point");
+        check(&of(kind, 9, 2), "100", &of(kind, 4, 2), "100.00 has more than 2 digits before the point");
     }
     let money = of(r#""type":"bytes""#, 6, 2);
     check(
