@@ -213,16 +213,9 @@ fn sessions_with_tls_on_both_sides_are_seen_whole() {
 #[test]
 fn a_client_certificate_is_not_lent_to_other_hosts() {
     let files = CertificateFiles::new();
-    let mut command = Command::new(built("ottla"));
-    command.args([
-        "dump",
-        "proxy",
-        "--listen",
-        "0.0.0.0:0",
-        "--upstream",
-        &format!("127.0.0.1:{}", free_port()),
-    ]);
-    let output = cli::finish(command.args(["--certificate", &files.path("client-store.pem")]), b"");
+    let (broker, certificate) = (format!("127.0.0.1:{}", free_port()), files.path("client-store.pem"));
+    let output =
+        cli::run(&broker, &["dump", "proxy", "--listen", "0.0.0.0:0", "--certificate", &certificate]);
     assert_eq!(output.status.code(), Some(2));
     assert!(cli::text(&output.stderr).contains("--listen-ca FILE"), "{output:?}");
 }
