@@ -15,6 +15,7 @@ use crate::tree::{Node, Value, find};
 const LISTED_MAX: usize = 4;
 /// Maximum size of a name or an error message in a line.
 const TEXT_BYTES_MAX: usize = 256;
+const BROKER_RESOURCE: i64 = 4;
 
 /// What a line shows of a request and its response.
 #[derive(Debug, Default)]
@@ -27,6 +28,7 @@ pub(crate) struct Exchange {
     pub latency_us: Option<u64>,
     groups: String,
     topics: String,
+    transaction: String,
     has_unnamed_topic: bool,
     records: i64,
     pub remark: Option<&'static str>,
@@ -57,6 +59,14 @@ impl Exchange {
             self.has_unnamed_topic = has_unnamed_topic;
         }
         self.records += records(&frame.body);
+        if let Some(id) = find(&frame.body, "TransactionalId").and_then(Node::text) {
+            let end = match find(&frame.body, "Committed").map(|node| &node.value) {
+                Some(Value::Bool(true)) => " commit",
+                Some(Value::Bool(false)) => " abort",
+                _ => "",
+            };
+            self.transaction = format!("{}{end}", word(id));
+        }
         if frame.direction == Direction::Response {
             let mut errors = Errors { names, found: BTreeMap::new() };
             errors.collect(&frame.body, &[]);
@@ -71,7 +81,13 @@ impl Exchange {
     pub fn details(&self) -> String {
         let records = if self.records > 0 { self.records.to_string() } else { String::new() };
         let mut text = String::new();
-        for (key, value) in [("group=", &self.groups), ("topic=", &self.topics), ("records=", &records)] {
+        let details = [
+            ("group=", &self.groups),
+            ("topic=", &self.topics),
+            ("records=", &records),
+            ("transaction=", &self.transaction),
+        ];
+        for (key, value) in details {
             if !value.is_empty() {
                 text.extend([" ", key, value]);
             }
@@ -149,7 +165,9 @@ impl<'a> Errors<'a> {
                 .find_map(|name| find(fields, name)?.text())?
                 .to_owned(),
         };
-        Some(word(&place).into_owned())
+        let is_broker = find(fields, "ResourceType").and_then(Node::int) == Some(BROKER_RESOURCE)
+            && place.parse::<i32>().is_ok();
+        Some(if is_broker { format!("broker {place}") } else { word(&place).into_owned() })
     }
 }
 

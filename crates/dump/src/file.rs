@@ -66,6 +66,12 @@ pub enum FileError {
         /// The cause.
         source: io::Error,
     },
+    /// There is a filter, but the file has no frames.
+    #[error("{}: filters such as --topic and --group select frames, so they apply only to recordings of the proxy", path.display())]
+    Filtered {
+        /// The file.
+        path: PathBuf,
+    },
     /// The type cannot be derived from the name.
     #[error("{}: cannot infer the file type from its name; specify it with --as ({})", path.display(), FileKind::names())]
     UnknownKind {
@@ -183,6 +189,9 @@ pub fn show(path: &Path, options: &FileOptions, printer: &mut Printer) -> Result
     }
     let kind = kind_of(file, options).map_err(unreadable)?;
     let kind = kind.ok_or_else(|| FileError::UnknownKind { path: path.to_owned() })?;
+    if kind != FileKind::Recording && options.filter != Filter::default() {
+        return Err(FileError::Filtered { path: path.to_owned() });
+    }
     let shown = printer.title(&format!("# {}", path.display())).and_then(|()| match kind {
         FileKind::Segment(contents) => segment::show(file, None, contents, options.show_secrets, printer),
         FileKind::OffsetIndex => indexes::offsets(path, printer),

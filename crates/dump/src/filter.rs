@@ -11,7 +11,7 @@ use crate::tree::Node;
 
 /// Selects frames that meet all conditions that are set. A response is selected with its request, except for the
 /// condition on errors, which only applies to responses.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Filter {
     /// API keys; empty for all.
     pub apis: BTreeSet<i16>,

@@ -21,6 +21,14 @@ pub enum JournalNotice {
         /// The cause.
         why: io::Error,
     },
+    /// A directory that a pattern matches cannot be listed.
+    #[error("{}: its segments are left out: {why}", directory.display())]
+    Unlisted {
+        /// The directory.
+        directory: PathBuf,
+        /// The cause.
+        why: io::Error,
+    },
     /// Records of the journal do not fit their segment.
     #[error("{}: records in the journal are left out, since {why}", segment.display())]
     Mismatch {
@@ -92,7 +100,7 @@ impl Journaled {
             if let Some((directory, location)) = located
                 && let Some(logs) = directories.get_mut(directory.as_path())
             {
-                for (partition, base_offset) in location.segments(directory, logs) {
+                for (partition, base_offset) in location.segments(directory, logs, &mut notices) {
                     let log = format!("{}-{partition}", location.topic);
                     let segment = match location.partition.and(location.base_offset) {
                         Some(_) => path.clone(),
@@ -155,14 +163,27 @@ impl Location {
     }
 
     /// The partitions and base offsets of its segments, in files or in the journal.
-    fn segments(&self, directory: &Path, logs: &Logs) -> BTreeSet<(u32, i64)> {
+    fn segments(
+        &self,
+        directory: &Path,
+        logs: &Logs,
+        notices: &mut Vec<JournalNotice>,
+    ) -> BTreeSet<(u32, i64)> {
         if let Some(segment) = self.partition.zip(self.base_offset) {
             return [segment].into();
         }
         let partitions =
             self.partition.map_or_else(|| partitions_in(directory, &self.topic), |one| vec![one]);
         let in_files = partitions.into_iter().flat_map(|partition| {
-            let names = names_in(&directory.join(format!("{}-{partition}", self.topic)));
+            let directory = directory.join(format!("{}-{partition}", self.topic));
+            let names = names_in(&directory).unwrap_or_else(|why| {
+                // A new partition is only in the journal.
+                notices.extend(
+                    (why.kind() != io::ErrorKind::NotFound)
+                        .then_some(JournalNotice::Unlisted { directory, why }),
+                );
+                Vec::new()
+            });
             names
                 .into_iter()
                 .filter_map(move |name| Some((partition, name.strip_suffix(".log")?.parse().ok()?)))
@@ -197,10 +218,10 @@ fn unnamed_partitions(directory: &Path, logs: &Logs) -> Vec<JournalNotice> {
 
 fn partitions_in(directory: &Path, topic: &str) -> Vec<u32> {
     let partition = |name: &String| name.strip_prefix(topic)?.strip_prefix('-')?.parse().ok();
-    names_in(directory).iter().filter_map(partition).collect()
+    // The log directory was just listed for its journal, which has reported an error.
+    names_in(directory).iter().flatten().filter_map(partition).collect()
 }
 
-fn names_in(directory: &Path) -> Vec<String> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+fn names_in(directory: &Path) -> io::Result<Vec<String>> {
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }

@@ -44,8 +44,13 @@ pub(super) async fn establish(
     let (client, host): (Box<dyn Stream>, _) = match (has_tls, &tls.clients) {
         (true, Some(acceptor)) => {
             let accepted = within(*timeout, acceptor.accept(client)).await;
-            let stream = accepted
-                .map_err(|error| failed(format!("the TLS handshake with the client failed: {error}")))?;
+            let stream = accepted.map_err(|error| match error.kind() {
+                // Clients drop connections that they no longer need. One that rejects the certificate sends an alert.
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
+                    lost(Party::Client, &error)
+                }
+                _ => failed(format!("the TLS handshake with the client failed: {error}")),
+            })?;
             let host = routes.tls_host(local, stream.get_ref().1.server_name());
             (Box::new(stream), host)
         }

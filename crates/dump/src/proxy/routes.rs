@@ -15,7 +15,7 @@ pub(super) type AdvertisedAddress = (String, u16);
 
 /// Ports of the proxy by the address of the broker.
 pub(super) struct Routes {
-    ip: IpAddr,
+    local: SocketAddr,
     advertised_host: Option<String>,
     /// The host of the listening address, if it is a name.
     listen_name: Option<String>,
@@ -27,7 +27,7 @@ impl Routes {
     pub fn new(local: SocketAddr, options: &ProxyOptions) -> Self {
         let first = split(&options.upstream).map(|address| (address, local.port()));
         Self {
-            ip: local.ip(),
+            local,
             advertised_host: options.advertised_host.clone(),
             listen_name: split(&options.listen)
                 .map(|(host, _)| host)
@@ -67,7 +67,13 @@ impl Routes {
         if ports.len() >= PROXY_ROUTES_MAX {
             return Err(io::Error::other(format!("more than {PROXY_ROUTES_MAX} brokers are advertised")));
         }
-        let listener = std::net::TcpListener::bind((routes.ip, 0))?;
+        // Ports that are forwarded from another host have to be known in advance.
+        let wanted = match routes.advertised_host {
+            Some(_) => (routes.local.port()..=u16::MAX).nth(ports.len()).unwrap_or(0),
+            None => 0,
+        };
+        let bind = |port| std::net::TcpListener::bind((routes.local.ip(), port));
+        let listener = bind(wanted).or_else(|_taken| bind(0))?;
         listener.set_nonblocking(true)?;
         let port = listener.local_addr()?.port();
         let upstream = format!("{}:{}", bracketed(&address.0), address.1);

@@ -5,6 +5,7 @@ use ottla_dump::filter::Filter;
 use ottla_dump::frame::Direction;
 use ottla_dump::printer::Format;
 use ottla_dump::session::{RawFrame, Sessions};
+use ottla_protocol::generated::end_txn::{EndTxnRequest, EndTxnResponse};
 use ottla_protocol::generated::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchableTopicResponse, ForgottenTopic,
     PartitionData,
@@ -138,4 +139,21 @@ fn the_filter_by_group_selects_its_requests_and_its_lookups() {
     }
     assert!(shown.lines().skip(1).all(|line| line.contains(named)), "{shown}");
     assert_eq!(by_group("nobody").lines().count(), 1);
+}
+
+#[test]
+fn a_line_names_the_transaction_and_how_it_ends() {
+    for (committed, word) in [(true, "commit"), (false, "abort")] {
+        let request = EndTxnRequest { transactional_id: "t 1".into(), committed, ..Default::default() };
+        let (lines, _) = lines(Filter::default(), &[exchange(&request, &EndTxnResponse::default(), 3)]);
+        assert!(lines[0].ends_with(&format!(r#" transaction="t 1" {word}"#)), "{lines:?}");
+    }
+}
+
+#[test]
+fn a_filter_is_refused_for_a_file_without_frames() {
+    let segment = tempfile::Builder::new().suffix(".log").tempfile().unwrap();
+    let options = FileOptions { filter: by_topic("orders"), ..FileOptions::default() };
+    let error = show(segment.path(), &options, &mut printer(Format::Json).0).unwrap_err();
+    assert!(error.to_string().contains("apply only to recordings"), "{error}");
 }
