@@ -4,6 +4,8 @@
 //! offset alone would not do: it can expire or be reset while the state remains, and records would then be applied twice.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::Uuid;
@@ -78,6 +80,8 @@ pub(super) struct Changelog {
     pub topic: String,
     /// The limit for the state of all assigned partitions.
     pub state_bytes: usize,
+    /// The id that the topic had at the first restoration.
+    pub id: OnceLock<Uuid>,
 }
 
 impl Changelog {
@@ -158,6 +162,18 @@ impl Changelog {
         )))
     }
 
+    /// Checks in the cached metadata that the topic has not been replaced. The producer creates it again if the brokers allow that.
+    pub fn check_id(&self) -> Result<(), Error> {
+        match self.client.cluster().topic(&self.topic, Duration::MAX) {
+            Some(topic) if topic.id != *self.id.get_or_init(|| topic.id) => Err(self.error(format!(
+                "the topic was deleted while the processor was running, so the state is lost. To process the input again, delete group {} \
+                 and the new topic of that name",
+                self.group
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// The error for a record that the state already includes.
     pub fn repeated(&self, record: &ConsumerRecord, offset: i64) -> Error {
         self.error(format!(
@@ -199,6 +215,7 @@ impl Changelog {
             }
             topic => topic?.partitions_count(),
         };
+        self.check_id()?;
         if own_count != count {
             return Err(self.error(format!(
                 "its number of partitions is {own_count}, but that of topic {} is {count}, so keys would not find their state. To process \

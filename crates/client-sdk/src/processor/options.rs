@@ -1,7 +1,7 @@
 //! Options of a processor.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -149,7 +149,8 @@ impl ProcessorOptions {
         if options.consumer.start_at == StartAt::End {
             options.consumer.start_at = StartAt::Beginning;
         }
-        let changelog = Changelog { client, group, input, topic, state_bytes: self.state_bytes };
+        let changelog =
+            Changelog { client, group, input, topic, state_bytes: self.state_bytes, id: OnceLock::new() };
         let (meters, commit_failure, restore_failure) = Default::default();
         let shared = Arc::new(Shared { changelog, meters, commit_failure, restore_failure });
         let (events, received) = mpsc::unbounded_channel();

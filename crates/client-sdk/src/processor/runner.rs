@@ -277,6 +277,7 @@ impl Runner {
         let (records, index, dead_letter) = (*records, *index, dead_letter.clone());
         let last_offset = self.partitions.get(&index).map(|it| it.offset - 1);
         let result = self.commit().await;
+        self.shared.changelog.check_id()?;
         self.records_max =
             if result.is_ok() { self.records_max.saturating_mul(2) } else { (records / 2).max(1) };
         match result {
@@ -315,7 +316,12 @@ impl Runner {
             error if may_pass(error) => {}
             _ => return Err(error),
         }
-        tracing::warn!(%error, "the processor cannot commit; continuing from its last transaction");
+        use ErrorCode::{IllegalGeneration, RebalanceInProgress, StaleMemberEpoch};
+        if matches!(error.code(), Some(IllegalGeneration | RebalanceInProgress | StaleMemberEpoch)) {
+            tracing::info!("the group has rebalanced during a commit; continuing from the last transaction");
+        } else {
+            tracing::warn!(%error, "the processor cannot commit; continuing from its last transaction");
+        }
         sleep(self.backoff.next()).await;
         Ok(())
     }
@@ -372,6 +378,9 @@ impl Runner {
             }
             let _delivery = transaction.send(record.key(CHECKPOINT_KEY).value(&checkpoint)).await?;
         }
+        // Only the acknowledgements show where the records have gone.
+        transaction.flush().await;
+        self.shared.changelog.check_id()?;
         transaction.commit().await
     }
 }

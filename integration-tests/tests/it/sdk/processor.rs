@@ -279,3 +279,17 @@ fn the_state_of_a_deleted_input_is_not_applied_to_its_successor() {
         process(client, &options, "", "a3").await;
     });
 }
+
+#[test]
+fn a_processor_stops_if_its_changelog_is_deleted() {
+    with_input(async |client, options| {
+        write(client, 0, "a").await;
+        let running = Running::counting(options);
+        until_shown(client, "a1").await;
+        client.admin().delete_topic(CHANGELOG).await.unwrap();
+        write(client, 0, "a").await;
+        let error = running.failure().await;
+        assert!(error.to_string().contains("deleted while the processor was running"), "{error}");
+        assert_eq!(shown(client).await, "a1");
+    });
+}
