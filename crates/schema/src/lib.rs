@@ -17,6 +17,6 @@ mod schema;
 pub mod typed;
 pub mod wire;
 
-pub use avro::{AvroDecimal, without_comments};
+pub use avro::{AvroDecimal, DecimalForm, without_comments};
 pub use flaw::Flaw;
 pub use schema::{Error, Import, Incompatibility, Policy, Schema, SchemaType};

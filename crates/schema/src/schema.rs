@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::limits::{self, Steps};
-use crate::{Flaw, avro, json_schema, protobuf};
+use crate::{DecimalForm, Flaw, avro, json_schema, protobuf};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SchemaType {
@@ -261,14 +261,10 @@ impl Schema {
         }
     }
 
-    /// Rewrites a valid Avro record with a string in place of each decimal: what `spell` makes of a number such as `-12.50`.
-    pub fn with_decimals_as_strings(
-        &self,
-        body: &[u8],
-        spell: fn(String) -> String,
-    ) -> Result<Vec<u8>, Error> {
+    /// Rewrites a valid Avro record with another form of each decimal.
+    pub fn with_decimals_as(&self, body: &[u8], form: DecimalForm) -> Result<Vec<u8>, Error> {
         match &self.0 {
-            Format::Avro(schema) => schema.with_decimals_as_strings(body, spell),
+            Format::Avro(schema) => schema.with_decimals_as(body, form),
             Format::Json(_) | Format::Protobuf(_) => Err(Error::Invalid("only Avro has decimals".to_owned())),
         }
     }

@@ -1,4 +1,4 @@
-//! Rewrites a record with a string in place of each decimal, for libraries that do not apply a decimal's scale.
+//! Rewrites the decimals of a record, for libraries that do not apply a decimal's scale.
 
 use super::Schema;
 use super::decode::{self, Input};
@@ -7,10 +7,19 @@ use super::fault::Fault;
 use super::model::{Id, Kind, Node};
 use crate::Error;
 
-pub(super) fn rewrite(schema: &Schema, body: &[u8], spell: fn(String) -> String) -> Result<Vec<u8>, Error> {
+/// What takes the place of a decimal.
+#[derive(Clone, Copy, Debug)]
+pub enum DecimalForm {
+    /// A string: what the function makes of a number such as `-12.50`.
+    Text(fn(String) -> String),
+    /// A decimal whose last byte is 0xFF, so that its bytes are not valid UTF-8.
+    InvalidText,
+}
+
+pub(super) fn rewrite(schema: &Schema, body: &[u8], form: DecimalForm) -> Result<Vec<u8>, Error> {
     let body = schema.validated(body)?;
     let output = Writer::new(&schema.nodes, body.len());
-    let mut rewriter = Rewriter { nodes: &schema.nodes, input: Input(&body), output, spell };
+    let mut rewriter = Rewriter { nodes: &schema.nodes, input: Input(&body), output, form };
     rewriter.value(schema.root)?;
     Ok(rewriter.output.body)
 }
@@ -19,14 +28,21 @@ struct Rewriter<'a> {
     nodes: &'a [Node],
     input: Input<'a>,
     output: Writer<'a>,
-    spell: fn(String) -> String,
+    form: DecimalForm,
 }
 
 impl Rewriter<'_> {
     fn value(&mut self, id: Id) -> Result<(), Fault> {
         let node = &self.nodes[id];
         if let Some(decimal) = node.decimal {
-            return self.output.sized((self.spell)(decimal.read(&mut self.input)?).as_bytes());
+            if let DecimalForm::Text(spell) = self.form {
+                return self.output.sized(spell(decimal.read(&mut self.input)?).as_bytes());
+            }
+            return match (decode::take_value(self.nodes, id, &mut self.input)?, &node.kind) {
+                ([_length], Kind::Bytes) => self.output.sized(&[0xFF]),
+                ([first @ .., _], _) => self.output.put(&[first, &[0xFF]].concat()),
+                ([], _) => Ok(()),
+            };
         }
         match &node.kind {
             Kind::Union(branches) => {

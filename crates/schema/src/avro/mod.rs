@@ -19,6 +19,7 @@ use std::borrow::Cow;
 use crate::limits::{self, Steps};
 use crate::{Error, Flaw, Import, Incompatibility, fault};
 pub use decimal::AvroDecimal;
+pub use decimal_strings::DecimalForm;
 pub use java_json::without_comments;
 use model::{Id, Kind, Node};
 use print::Form;
@@ -116,12 +117,8 @@ impl Schema {
         resolve::resolve(self, writer, body)
     }
 
-    pub(crate) fn with_decimals_as_strings(
-        &self,
-        body: &[u8],
-        spell: fn(String) -> String,
-    ) -> Result<Vec<u8>, Error> {
-        decimal_strings::rewrite(self, body, spell)
+    pub(crate) fn with_decimals_as(&self, body: &[u8], form: DecimalForm) -> Result<Vec<u8>, Error> {
+        decimal_strings::rewrite(self, body, form)
     }
 
     /// Confluent's serializers write a record whose whole schema is `bytes` as it is, without its length.

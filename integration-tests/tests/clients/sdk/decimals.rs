@@ -214,3 +214,29 @@ fn decimals_work_in_flattened_structs_tuples_and_bare_unions() {
         assert_eq!(trial.pass(union, number("2"), union).await.as_deref(), Ok("2.00"));
     });
 }
+
+#[test]
+fn a_flattened_string_gets_the_number_even_if_its_bytes_are_valid_text() {
+    #[derive(Debug, Deserialize)]
+    struct Flat<T> {
+        #[serde(flatten)]
+        fields: BTreeMap<String, T>,
+    }
+    let fixed =
+        r#"{"type": "fixed", "name": "F", "size": 2, "logicalType": "decimal", "precision": 4, "scale": 2}"#;
+    Trial::run(async |trial| {
+        for kind in [&decimal(4, 2), fixed] {
+            let schema = &format!(
+                r#"{{"type": "record", "name": "R", "fields": [{{"name": "amount", "type": {kind}}}]}}"#
+            );
+            // 8,241 is 0x2031.
+            let record =
+                trial.write(schema, BTreeMap::from([("amount", number("82.41"))])).await.expect("it fits");
+            assert_eq!(trial.read::<Flat<String>>(schema, &record).await.unwrap().fields["amount"], "82.41");
+            assert_eq!(
+                trial.read::<Flat<CString>>(schema, &record).await.unwrap().fields["amount"].as_bytes(),
+                b" 1"
+            );
+        }
+    });
+}

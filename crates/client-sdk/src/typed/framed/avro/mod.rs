@@ -11,7 +11,7 @@ use apache_avro::schema::{InnerDecimalSchema, ResolvedSchema};
 use apache_avro::types::Value;
 use apache_avro::writer::datum::GenericDatumWriter;
 use apache_avro::{AvroResult, Schema as Mapping};
-use ottla_schema::{AvroDecimal, SchemaType};
+use ottla_schema::{AvroDecimal, DecimalForm, SchemaType};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -101,19 +101,23 @@ fn reader<T: DeserializeOwned + 'static>(writer: Parsed, own: Parsed) -> Result<
         let resolved = resolved.map_err(Failure::bad_record)?;
         let body = resolved.as_deref().unwrap_or(body);
         // serde cannot say beforehand what `T` takes. Bytes come first: a decimal type refuses them, but a buffer would accept a string.
-        deserialize(&mapping, own.is_bare_bytes(), body).or_else(|as_bytes| {
-            let Some(with_strings) = &with_strings else { return Err(Failure::bad_record(as_bytes)) };
-            let body =
-                own.with_decimals_as_strings(body, reading::exact_or_refused).map_err(Failure::bad_record)?;
-            deserialize(with_strings, false, &body).map_err(|error| {
-                match (error.to_string(), as_bytes.to_string()) {
-                    (error, as_bytes) if error == as_bytes => Failure::bad_record(error),
-                    (error, as_bytes) => {
-                        Failure::bad_record(format!("{error} (with decimals as bytes: {as_bytes})"))
-                    }
-                }
-            })
-        })
+        let as_bytes = deserialize(&mapping, own.is_bare_bytes(), body);
+        let Some(with_strings) = &with_strings else { return as_bytes.map_err(Failure::bad_record) };
+        let rewritten = |form| own.with_decimals_as(body, form).map_err(Failure::bad_record);
+        let as_bytes = match as_bytes {
+            // A `String` in a flattened struct or an untagged enum accepts bytes that happen to be valid UTF-8.
+            Ok(value) => match deserialize::<T>(&mapping, false, &rewritten(DecimalForm::InvalidText)?) {
+                Ok(_) => return Ok(value),
+                Err(error) => error.to_string(),
+            },
+            Err(error) => error.to_string(),
+        };
+        deserialize(with_strings, false, &rewritten(DecimalForm::Text(reading::exact_or_refused))?).map_err(
+            |error| match error.to_string() {
+                error if error == as_bytes => Failure::bad_record(error),
+                error => Failure::bad_record(format!("{error} (with decimals as bytes: {as_bytes})")),
+            },
+        )
     }))
 }
 
