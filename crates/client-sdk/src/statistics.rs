@@ -170,7 +170,8 @@ pub struct ShareStatistics {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct ProcessorStatistics {
-    /// The input's lag and rates, and what the handler does. Records of aborted transactions count each time.
+    /// The input's lag and rates, and what the handler does. The total lag includes records that are not committed yet. Records
+    /// and dead letters of aborted transactions count each time.
     pub consumer: ConsumerStatistics,
     /// Transactions that were committed.
     pub commits: u64,

@@ -37,17 +37,19 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
-    pub fn encode(self) -> String {
-        json!({"topic_id": self.topic_id.to_string(), "offset": self.offset, "keys": self.keys}).to_string()
+    pub fn encode(self, group: &str) -> String {
+        json!({"group": group, "topic_id": self.topic_id.to_string(), "offset": self.offset, "keys": self.keys}).to_string()
     }
 
-    fn decode(value: &[u8]) -> Option<Checkpoint> {
+    /// Also returns the group that has written it.
+    fn decode(value: &[u8]) -> Option<(Checkpoint, String)> {
         let fields: Value = serde_json::from_slice(value).ok()?;
-        Some(Checkpoint {
+        let checkpoint = Checkpoint {
             topic_id: Uuid::parse(fields["topic_id"].as_str()?)?,
             offset: fields["offset"].as_i64()?,
             keys: fields["keys"].as_u64()?.try_into().ok()?,
-        })
+        };
+        Some((checkpoint, fields["group"].as_str()?.to_owned()))
     }
 }
 
@@ -119,10 +121,13 @@ impl Changelog {
             match (record.key().ok_or_else(unusable)?, record.value()) {
                 (CHECKPOINT_KEY, None) => *found = Found::Nothing,
                 (CHECKPOINT_KEY, Some(value)) => {
-                    *found = Found::Checkpoint(
-                        Checkpoint::decode(value).ok_or_else(unusable)?,
-                        state.entries().len(),
-                    );
+                    let (checkpoint, group) = Checkpoint::decode(value).ok_or_else(unusable)?;
+                    if group != self.group.as_str() {
+                        return Err(self.error(format!(
+                            "it holds the state of group {group:?}: choose another changelog_topic"
+                        )));
+                    }
+                    *found = Found::Checkpoint(checkpoint, state.entries().len());
                 }
                 (key, value) => {
                     used_bytes -= state.bytes();
@@ -264,8 +269,9 @@ mod tests {
     #[test]
     fn a_checkpoint_decides_where_the_input_continues() {
         let (id, other) = (Uuid([1; 16]), Uuid([2; 16]));
-        let checkpoint =
-            Checkpoint::decode(Checkpoint { topic_id: id, offset: 9, keys: 2 }.encode().as_bytes()).unwrap();
+        let (checkpoint, _) =
+            Checkpoint::decode(Checkpoint { topic_id: id, offset: 9, keys: 2 }.encode("g").as_bytes())
+                .unwrap();
         let whole = Found::Checkpoint(checkpoint, 2);
         assert_eq!(start(whole, id, None), Ok(9));
         assert_eq!(start(whole, other, Some(9)), Ok(0));

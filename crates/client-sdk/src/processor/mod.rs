@@ -14,6 +14,7 @@ pub use output::Output;
 pub use state::State;
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ use crate::error::Error;
 use crate::group::GroupHandle;
 use crate::health::{Health, LastFailure};
 use crate::producer::ProducerHandle;
-use crate::statistics::{ConsumerStatistics, ProcessorStatistics};
+use crate::statistics::{ConsumerStatistics, HandlerStatistics, ProcessorStatistics};
 use changelog::Changelog;
 use listener::Event;
 use runner::Runner;
@@ -74,6 +75,9 @@ pub struct ProcessorHandle {
 struct Shared {
     changelog: Changelog,
     meters: Mutex<Meters>,
+    is_handling: AtomicBool,
+    /// The handled records of the next transaction.
+    uncommitted: AtomicU64,
     commit_failure: LastFailure,
     restore_failure: LastFailure,
 }
@@ -155,9 +159,14 @@ impl ProcessorHandle {
     #[must_use]
     pub fn statistics(&self) -> ProcessorStatistics {
         let consumer = self.group.statistics();
+        let running = self.shared.is_handling.load(Ordering::Relaxed);
+        let lag = consumer
+            .lag
+            .map(|unread| unread + self.shared.uncommitted.load(Ordering::Relaxed) + u64::from(running));
         let mut meters = self.shared.meters();
+        let handlers = Some(HandlerStatistics { running: running.into(), ..meters.handlers.read() });
         ProcessorStatistics {
-            consumer: ConsumerStatistics { handlers: Some(meters.handlers.read()), ..consumer },
+            consumer: ConsumerStatistics { lag, handlers, ..consumer },
             commits: meters.commits,
             aborts: meters.aborts,
             state_keys: meters.state_keys,

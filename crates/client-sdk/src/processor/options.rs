@@ -151,8 +151,9 @@ impl ProcessorOptions {
         }
         let changelog =
             Changelog { client, group, input, topic, state_bytes: self.state_bytes, id: OnceLock::new() };
-        let (meters, commit_failure, restore_failure) = Default::default();
-        let shared = Arc::new(Shared { changelog, meters, commit_failure, restore_failure });
+        let (meters, is_handling, uncommitted, commit_failure, restore_failure) = Default::default();
+        let shared =
+            Arc::new(Shared { changelog, meters, is_handling, uncommitted, commit_failure, restore_failure });
         let (events, received) = mpsc::unbounded_channel();
         let listener = Listener { shared: shared.clone(), events: events.clone() };
         // With another assignor, each rebalance would restore all partitions.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_protocol::generated::ErrorCode;
@@ -194,6 +195,7 @@ impl Runner {
         let failing = partition.failing.as_ref().filter(|it| it.offset == record.offset());
         let (attempts, counted) = failing.map_or((1, 1), |it| (it.attempts + 1, it.counted + 1));
         let (mark, others_bytes) = (self.output.mark(), self.state_bytes - partition.state.bytes());
+        self.shared.is_handling.store(true, Ordering::Relaxed);
         let handled = match failing.and_then(|it| it.rejection.as_ref()) {
             Some(rejection) => Err(HandlerError::permanent(format!(
                 "its results or its state cannot be written: {rejection}"
@@ -205,6 +207,7 @@ impl Runner {
                     .await
             }
         };
+        self.shared.is_handling.store(false, Ordering::Relaxed);
         let fits = changelog.check_size(others_bytes + partition.state.bytes());
         if handled.is_err() || fits.is_err() {
             partition.state.undo_attempt();
@@ -227,6 +230,7 @@ impl Runner {
         self.shared.meters().handlers.count(&outcome, began.elapsed());
         match outcome {
             Outcome::Handled | Outcome::DeadLetter => {
+                self.shared.uncommitted.store(pending.records as u64 + 1, Ordering::Relaxed);
                 pending.changed_bytes += partition.state.keep_attempt();
                 (pending.records, pending.last) = (pending.records + 1, (record.partition(), failure));
                 (partition.offset, self.state_bytes) =
@@ -333,6 +337,7 @@ impl Runner {
         }
         let result = self.write().await;
         self.output.truncate(Mark::default());
+        self.shared.uncommitted.store(0, Ordering::Relaxed);
         for partition in self.partitions.values_mut() {
             partition.state.end_transaction(result.is_ok());
             partition.offset = if result.is_ok() { partition.offset } else { partition.committed_offset };
@@ -370,8 +375,8 @@ impl Runner {
         }
         for (index, partition) in self.partitions.iter().filter(|(_, it)| it.offset != it.committed_offset) {
             let Partition { state, topic_id, offset, .. } = partition;
-            let checkpoint =
-                Checkpoint { topic_id: *topic_id, offset: *offset, keys: state.entries().len() }.encode();
+            let checkpoint = Checkpoint { topic_id: *topic_id, offset: *offset, keys: state.entries().len() }
+                .encode(&self.shared.changelog.group);
             let record = Record::to(&self.shared.changelog.topic).partition(*index);
             for (key, value) in state.changes() {
                 let _delivery = transaction.send(Record { value, ..record.clone().key(key) }).await?;

@@ -194,7 +194,14 @@ fn a_shutdown_cancels_a_handler_that_hangs() {
             has_begun.notify_one();
             pending().await
         });
-        processor.unwrap().run_until(has_begun.notified()).await.unwrap();
+        let processor = processor.unwrap();
+        let handle = processor.handle().clone();
+        let hangs = async {
+            has_begun.notified().await;
+            let statistics = handle.statistics().consumer;
+            assert_eq!((statistics.lag, statistics.handlers.unwrap().running), (Some(1), 1));
+        };
+        processor.run_until(hangs).await.unwrap();
         process(client, &options, "a", "a2").await;
     });
 }
@@ -230,6 +237,8 @@ fn a_changelog_that_does_not_match_its_input_is_refused() {
     with_input(async |client, options| {
         let (admin, changelog) = (client.admin(), Resource::Topic(CHANGELOG.into()));
         process(client, &options, "ab", "a1 b1").await;
+        let other = client.consumer().group("other").subscribe(["t"]).processor().changelog_topic(CHANGELOG);
+        expect_refusal(&other, r#"holds the state of group "g""#).await;
         admin
             .alter_configs(&changelog, &[ConfigChange::Set("cleanup.policy".into(), "compact,delete".into())])
             .await
