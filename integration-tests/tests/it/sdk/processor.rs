@@ -68,18 +68,18 @@ async fn expect_refusal(options: &ProcessorOptions, words: &str) {
 
 /// The key and the number of attempts of the first dead letters.
 async fn dead_letters(client: &Client, count: usize) -> Vec<String> {
-    let mut consumer = client.consumer().start().unwrap();
-    consumer.assign_topic("dead", Position::Beginning).await.unwrap();
+    let mut consumer = client.consumer().start().expect("a consumer");
+    consumer.assign_topic("dead", Position::Beginning).await.expect("the topic");
     let text = |record: ConsumerRecord| {
         let (_, attempts) =
-            record.headers().find(|(name, _)| *name == b"__dlq.errors.delivery.count").unwrap();
-        String::from_utf8([record.key().unwrap(), attempts.unwrap()].concat()).unwrap()
+            record.headers().find(|(name, _)| *name == b"__dlq.errors.delivery.count").expect("the header");
+        [record.key(), attempts].map(|bytes| String::from_utf8_lossy(bytes.unwrap_or_default())).concat()
     };
     take(&mut consumer, count).await.into_iter().map(text).collect()
 }
 
 async fn with_dead_letters(client: &Client, options: ProcessorOptions) -> ProcessorOptions {
-    client.admin().create_topic(&NewTopic::new("dead").partitions(1)).await.unwrap();
+    client.admin().create_topic(&NewTopic::new("dead").partitions(1)).await.expect("a topic");
     options.dead_letter_topic("dead")
 }
 
@@ -135,7 +135,7 @@ fn a_failed_attempt_has_no_effect_and_holds_up_only_its_partition() {
 
 /// Fails in another way for each upper-case key.
 fn fail(record: &ConsumerRecord, output: &mut Output) -> Result<(), HandlerError> {
-    match record.key().unwrap() {
+    match record.key().expect("a key") {
         b"E" => return Err("an error".into()),
         b"P" => return Err(HandlerError::permanent("a bad record")),
         b"X" => panic!("a bug"),
