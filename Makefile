@@ -231,6 +231,7 @@ test-simulation: tools
 lints: tools
 	$(SETUP) librdkafka
 	$(TIMED) "lints" 10 $(CLIPPY) -- -D warnings
+	$(TIMED) "lints of ottla-test without its broker" 1 cargo clippy --locked --quiet -p ottla-test -p ottla-test-features --no-default-features --lib --tests -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(TIMED) "documentation of the client crate" 2 cargo doc --locked --quiet --no-deps --all-features -p ottla-client-sdk
 
 tools: ; @scripts/lib/tools
