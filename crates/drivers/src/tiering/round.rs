@@ -87,7 +87,7 @@ impl<H: Host> Running<'_, H> {
             Some(end) if self.upload(epoch, end).await? => self.done.has_more |= upload_end(self).is_some(),
             _ if due::is_manifest_outdated(&self.view) => {
                 let manifest = self.manifest().await?;
-                self.commit(epoch, &manifest, &[]).await?;
+                self.commit(epoch, &manifest, &[], self.upkeep.sweeps.may_have_litter(epoch)).await?;
             }
             _ => {}
         }
@@ -205,12 +205,14 @@ impl<H: Host> Running<'_, H> {
         Ok(())
     }
 
-    /// Writes the successor of `manifest`, and has the controller commit it.
+    /// Writes the successor of `manifest`, and has the controller commit it. Litter is recorded as garbage in the metadata: this leader
+    /// may stop before it has swept, and the next one may never commit anything.
     pub(super) async fn commit(
         &mut self,
         epoch: LeaderEpoch,
         manifest: &Manifest,
         added: &[Added],
+        may_have_litter: bool,
     ) -> Result<(), UpkeepError> {
         let (tier, settings) = (self.view.tier, &self.job.settings);
         let stamp = Stamp { revision: self.next_revision(), epoch, nonce: self.host.nonce() };
@@ -218,7 +220,8 @@ impl<H: Host> Running<'_, H> {
         let start = tier.log_start.max(first.unwrap_or(manifest.log_start));
         let earlier = self.upkeep.sweeps.begin_writing(stamp.revision, settings, self.host.now_ms());
         let next = manifest.successor(self.host.store(), &self.job.path, stamp, start, added).await?;
-        let has_garbage = next.has_dropped || tier.uploaded.is_some_and(|before| before.has_garbage);
+        let has_garbage =
+            next.has_dropped || may_have_litter || tier.uploaded.is_some_and(|before| before.has_garbage);
         self.propose(epoch, &next.manifest, has_garbage).await?;
         self.upkeep.sweeps.end_writing(earlier);
         self.upkeep.sweeps.note_commit(epoch, next.has_unnamed_garbage);

@@ -85,6 +85,12 @@ impl Sweeps {
         (knows_all && self.garbage.is_empty()).then_some(uploaded.revision)
     }
 
+    /// Whether the next commit may turn the files of an unfinished upload into garbage. A leadership knows its own failures, but not
+    /// those of earlier ones.
+    pub(super) fn may_have_litter(&self, epoch: LeaderEpoch) -> bool {
+        self.litter.is_some() || self.committed_in != Some(epoch)
+    }
+
     /// Files of this revision count as litter until [`Sweeps::end_writing`], which gets the result.
     pub(super) fn begin_writing(&mut self, revision: i64, settings: &TierSettings, now_ms: i64) -> Earlier {
         let due_ms = now_ms.saturating_add(settings.file_delete_delay_ms);

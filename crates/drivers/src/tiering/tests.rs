@@ -135,7 +135,10 @@ impl Host for Leader {
                 self.learn(PartitionTier { log_start: uploaded.start, uploaded: Some(uploaded), ..tier });
             }
             TierChange::RaiseStart(log_start) => self.learn(PartitionTier { log_start, ..tier }),
-            TierChange::Swept { .. } => {}
+            TierChange::Swept { .. } => {
+                let uploaded = tier.uploaded.map(|it| Uploaded { has_garbage: false, ..it });
+                self.learn(PartitionTier { uploaded, ..tier });
+            }
         }
         Ok(())
     }
@@ -281,6 +284,36 @@ fn objects_of_a_dropped_upload_go_after_the_next_commit() {
     assert!(leader.store.names().contains(&left));
     leader.upload(&mut upkeep);
     assert!(!leader.store.names().contains(&left));
+}
+
+#[test]
+fn objects_of_a_dropped_upload_go_although_their_finder_stops_and_nothing_more_is_uploaded() {
+    // They are left before the first commit of a leadership, or are known to it before a later one.
+    for revision in [1, 2] {
+        let (mut leader, mut upkeep) = (Leader::new(0, 0), Upkeep::default());
+        let stamp = Stamp { revision, epoch: LeaderEpoch(0), nonce: 1 };
+        let left = leader.job.path.file(&format!("{stamp}.1-2.object"));
+        if revision == 2 {
+            leader.upload(&mut upkeep);
+            assert!(!leader.tier().uploaded.unwrap().has_garbage);
+            // As after a failed write.
+            upkeep.sweeps.begin_writing(revision, &leader.job.settings, NOW);
+        }
+        leader.store.put(&left, "left".into());
+        leader.job.settings.file_delete_delay_ms = 1000;
+        leader.upload(&mut upkeep);
+        assert!(leader.store.names().contains(&left));
+
+        let mut restarted = Upkeep::default();
+        leader.job.settings.file_delete_delay_ms = 0;
+        at_once(restarted.round(&leader, &leader.job)).unwrap();
+        assert!(!leader.store.names().contains(&left), "revision {revision}");
+
+        leader.upload(&mut restarted);
+        leader.job.settings.file_delete_delay_ms = 1000;
+        leader.upload(&mut restarted);
+        assert!(!leader.tier().uploaded.unwrap().has_garbage, "an ordinary commit causes no listing");
+    }
 }
 
 #[test]

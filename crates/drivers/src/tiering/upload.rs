@@ -49,6 +49,7 @@ impl<H: Host> Running<'_, H> {
             }
             self.upkeep.upload = Some(Upload { epoch, builds_on, next: start, end, added: Vec::new() });
         }
+        let may_have_litter = self.upkeep.sweeps.may_have_litter(epoch);
         let earlier = self.upkeep.sweeps.begin_writing(revision, settings, self.host.now_ms());
         while let Some(upload) = self.upkeep.upload.as_ref().filter(|upload| upload.next < upload.end) {
             let offsets = upload.next.max(start)..upload.end;
@@ -63,7 +64,7 @@ impl<H: Host> Running<'_, H> {
         }
         let added = self.upkeep.upload.iter().flat_map(|upload| &upload.added);
         let added: Vec<Added> = added.filter(|added| added.entry.end > start).cloned().collect();
-        self.commit(epoch, &manifest, &added).await?;
+        self.commit(epoch, &manifest, &added, may_have_litter).await?;
         self.upkeep.sweeps.end_writing(earlier);
         self.upkeep.upload = None;
         self.done.uploaded_bytes += added.iter().map(|added| added.entry.bytes).sum::<u64>();
