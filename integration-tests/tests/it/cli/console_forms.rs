@@ -26,7 +26,7 @@ fn post(broker: &Broker, path: &str, fields: &str) -> String {
     // The console starts shortly after the broker's listeners.
     let page = wait_until(TIMEOUT, "the console", || {
         Some(request(broker, "GET /console/topics/new", "", ""))
-            .filter(|page| !page.starts_with("HTTP/1.1 404"))
+            .filter(|page| !page.starts_with("HTTP/1.1 503"))
     });
     let between = |start: &str, end: char| {
         page.split_once(start).and_then(|(_, rest)| rest.split(end).next()).expect(&page)
