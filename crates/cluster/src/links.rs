@@ -153,6 +153,12 @@ impl BrokerLinks {
         self.outages.remove(&(id, traffic));
     }
 
+    /// Notes the response to a fetch. References to relayed batches are small however many records they stand for, so they do not show that
+    /// the link carries large messages again. An outage then continues until a probe succeeds.
+    pub fn handle_fetched(&mut self, id: BrokerId, has_references: bool) {
+        if has_references { self.handle_fetching_ended(id) } else { self.handle_success(id, Traffic::Fetch) }
+    }
+
     /// Notes that nothing is fetched from a broker any more. An outage of the fetches continues until a probe
     /// succeeds: the controller may have moved the leaders away because of it.
     pub fn handle_fetching_ended(&mut self, id: BrokerId) {
@@ -228,6 +234,17 @@ mod tests {
         assert_eq!(reported_ms(&links), Some(9000));
         links.handle_success(PEER, Traffic::Probe);
         assert!(!links.is_suspect(PEER));
+    }
+
+    #[test]
+    fn a_response_with_references_leaves_an_outage_to_the_probes() {
+        for (has_references, expected) in [(false, None), (true, Some(9000))] {
+            let mut links = after_failed_fetches(LinkFault::Stalled, &[3000, 5000]);
+            links.handle_fetched(PEER, has_references);
+            assert_eq!(reported_ms(&links), expected);
+            links.handle_success(PEER, Traffic::Probe);
+            assert!(!links.is_suspect(PEER));
+        }
     }
 
     #[test]

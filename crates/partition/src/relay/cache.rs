@@ -81,6 +81,12 @@ pub fn whole_batch(contents: &Bytes, header: &[u8], position: i32) -> Option<Byt
     contents.get(range.clone())?.starts_with(header).then(|| contents.slice(range))
 }
 
+/// Whether a leader's response has references in place of batches.
+#[must_use]
+pub fn has_references(response: &FetchResponse) -> bool {
+    response.responses.iter().flat_map(|topic| &topic.partitions).any(|data| !data.relayed_batches.is_empty())
+}
+
 /// Replaces the references in a leader's response by their batches. References stay if `find` lacks one of a partition's objects. The
 /// session then requests these batches again, and gets them directly.
 pub fn resolve(response: &mut FetchResponse, find: impl Fn(Uuid) -> Option<Bytes>) {

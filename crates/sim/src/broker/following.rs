@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_cluster::links::{LinkFault, Traffic};
 use ottla_cluster::replica::{DurableReport, Following};
+use ottla_partition::relay::cache::has_references;
 use ottla_partition::sessions::follower::{FetchLimits, FollowerSession, Notice};
 use ottla_partition::{Partition, PartitionKey};
 use ottla_protocol::generated::fetch::FetchResponse;
@@ -198,7 +199,7 @@ impl Process {
         connection.heard += 1;
         let leader = BrokerId(from.cast_signed());
         match number {
-            Some(_) => self.links.handle_success(leader, Traffic::Fetch),
+            Some(_) => self.links.handle_fetched(leader, has_references(response)),
             None => self.links.handle_failure(leader, Traffic::Fetch, LinkFault::Closed, now.steady_ms),
         }
         let resolved = self.objects.resolve(env, response);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ottla_drivers::relay_sweep::{RelaySweep, object_name};
-use ottla_partition::relay::cache::{self, ObjectCache};
+use ottla_partition::relay::cache::{self, ObjectCache, has_references};
 use ottla_partition::relay::gatherer::{Gatherer, Upload};
 use ottla_protocol::generated::fetch::FetchResponse;
 use ottla_protocol::ids::{BrokerId, Uuid};
@@ -66,9 +66,6 @@ impl Objects {
 
     /// A leader's response with batches instead of references; `None` if it has no references.
     pub(super) fn resolve(&mut self, env: &mut Env, response: &FetchResponse) -> Option<FetchResponse> {
-        let has_references = |response: &FetchResponse| {
-            response.responses.iter().flat_map(|it| &it.partitions).any(|it| !it.relayed_batches.is_empty())
-        };
         let mut resolved = has_references(response).then(|| response.clone())?;
         let objects = self.cache(env);
         cache::resolve(&mut resolved, |id| objects.get(id));

@@ -307,8 +307,9 @@ impl Fetcher {
     }
 
     fn handle(&mut self, number: u64, frame: bytes::Bytes) -> Result<(), FetcherError> {
-        self.note_response(frame.len());
+        let size_bytes = frame.len();
         let mut response: FetchResponse = decoded(frame, ApiKey::Fetch, FETCH_VERSION)?;
+        self.note_response(size_bytes, cache::has_references(&response));
         cache::resolve(&mut response, |id| self.shared.objects().get(id));
         let syncs = self.shared.observer.syncs.batch();
         self.session
@@ -321,11 +322,11 @@ impl Fetcher {
         Ok(())
     }
 
-    fn note_response(&mut self, size_bytes: usize) {
+    fn note_response(&mut self, size_bytes: usize, has_references: bool) {
         self.silences = 0;
         let mut links = self.shared.links();
         if self.is_main() {
-            links.handle_success(self.leader, Traffic::Fetch);
+            links.handle_fetched(self.leader, has_references);
         }
         if size_bytes >= LARGE_MESSAGE_BYTES {
             // Probes may fail on a saturated link, but one that carries records works.
