@@ -51,6 +51,7 @@ use ottla_protocol::wire::Message;
 
 use crate::client::{Client, Route};
 use crate::consumer::Isolation;
+use crate::current::prefer_current_broker;
 use crate::error::Error;
 use crate::message::{AnyJudged, AnyRequest, Judged};
 use crate::offsets::{self, FoundOffset, Position, TopicPartition};
@@ -145,9 +146,20 @@ impl Admin {
                         }
                         // The connection pauses. If that outlasts the call, the error should name the quota and not metadata.
                         let is_throttled = error.code() == Some(ErrorCode::ThrottlingQuotaExceeded);
+                        let may_be_cut_off = self.client.cluster().brokers.len() > 1
+                            && matches!(
+                                error.code(),
+                                Some(ErrorCode::NotController | ErrorCode::RequestTimedOut)
+                            );
                         match changed_nothing {
                             true => retries.pause_without_effect(error).await?,
                             false => retries.pause(error).await?,
+                        }
+                        if may_be_cut_off {
+                            // Such a broker keeps naming itself as the controller. If no other is found, it is asked again.
+                            let _found =
+                                tokio::time::timeout(retries.left(), prefer_current_broker(&self.client))
+                                    .await;
                         }
                         if !is_throttled {
                             self.client

@@ -1,8 +1,8 @@
 //! Brokers that are cut off from the controller, and still respond.
 
-use ottla_client_sdk::Client;
 use ottla_client_sdk::internals::prefer_current_broker;
-use ottla_protocol::generated::ApiKey;
+use ottla_client_sdk::{Client, NewTopic};
+use ottla_protocol::generated::{ApiKey, ErrorCode};
 
 use crate::mock_broker::{BrokerState, MockBroker};
 
@@ -44,4 +44,16 @@ async fn a_broker_that_is_current_or_cannot_check_is_kept_without_another_connec
         assert_eq!(preferred_after_connecting(&broker).await.1, Some(broker.address.to_string()));
     }
     assert!(other.state().greetings.is_empty());
+}
+
+#[tokio::test]
+async fn a_change_is_sent_elsewhere_if_its_broker_has_just_been_cut_off() {
+    for code in [ErrorCode::NotController, ErrorCode::RequestTimedOut] {
+        let current = start(false, None);
+        let stale = start(true, Some(&current));
+        stale.state().undecided = Some((code, "no leader", false));
+        let admin = Client::connect(&stale.address.to_string()).await.unwrap().admin();
+        admin.create_topic(&NewTopic::new("new")).await.unwrap();
+        assert_eq!(current.state().made, [ApiKey::CreateTopics], "{code:?}");
+    }
 }
