@@ -51,6 +51,11 @@ impl Compared {
         self.ratio.median() < 1.0
     }
 
+    /// Whether Ottla is better in every round, and by more than a tenth in the median.
+    pub fn is_clear_win(&self) -> bool {
+        self.ratio.median() > 1.1 && self.ratio.0.iter().all(|ratio| *ratio > 1.0)
+    }
+
     pub fn marked_name(&self) -> String {
         format!("{}{}", self.name, if self.is_starved() { " †" } else { "" })
     }
@@ -152,6 +157,20 @@ impl Report {
         part.clone_into(&mut self.part);
     }
 
+    /// Adds one row against Kafka. `waiting` is the number of Kafka's threads that waited for a processor.
+    pub fn add_compared(&mut self, name: String, [ottla, kafka]: [Sample; 2], better: Better, waiting: f64) {
+        let ratio = better.ratios(&ottla, &kafka);
+        let row = Compared { part: self.part.clone(), name, ottla, kafka, ratio, waiting };
+        println!(
+            "  {}: {} | Kafka {} | {} | {waiting:.2} threads waited",
+            row.marked_name(),
+            row.ottla,
+            row.kafka,
+            row.ratio_text()
+        );
+        self.compared.push(row);
+    }
+
     /// Adds a row against Kafka for each variant that was measured. The baseline is only printed.
     pub fn beside_kafka(&mut self, name: &str, measured: &Measured, better: Better) {
         for (variant, own, other) in PAIRINGS {
@@ -159,23 +178,12 @@ impl Report {
             else {
                 continue;
             };
-            let (ratio, waiting) = (better.ratios(&ottla, &kafka), measured.waiting[&other].median());
-            let row = Compared {
-                part: self.part.clone(),
-                name: format!("{variant}{name}"),
-                ottla,
-                kafka,
-                ratio,
-                waiting,
-            };
-            println!(
-                "  {}: {} | Kafka {} | {} | {waiting:.2} threads waited",
-                row.marked_name(),
-                row.ottla,
-                row.kafka,
-                row.ratio_text()
+            self.add_compared(
+                format!("{variant}{name}"),
+                [ottla, kafka],
+                better,
+                measured.waiting[&other].median(),
             );
-            self.compared.push(row);
         }
         if let Some(baseline) = measured.values.get(&Role::Baseline) {
             self.beside_baseline(name, measured.ottla(), baseline, better);

@@ -6,7 +6,8 @@ use ottla_integration_tests::broker::programs;
 use ottla_integration_tests::{clients, work_directory};
 
 use crate::Options;
-use crate::report::Report;
+use crate::report::{Better, Report};
+use crate::sample::Sample;
 
 pub fn figures(options: &Options, report: &mut Report) {
     add_rows_of(clients::python_command("../benches/tables/measure.py"), options, report);
@@ -18,8 +19,14 @@ pub fn add_rows_of(mut script: Command, options: &Options, report: &mut Report) 
     script.args(options.quick.then_some("--quick")).stderr(Stdio::inherit());
     let output = script.output().expect("Python starts");
     for line in String::from_utf8_lossy(&output.stdout).lines() {
-        let cells: Vec<_> = line.split(" | ").collect();
-        report.row(cells[0], &cells[1], cells[2]);
+        match line.split(" | ").collect::<Vec<_>>()[..] {
+            [name, own, compared] => report.row(name, &own, compared),
+            [name, samples] => {
+                let samples: [Vec<f64>; 2] = serde_json::from_str(samples).expect("Ottla's and Kafka's");
+                report.add_compared(name.to_owned(), samples.map(Sample::from_iter), Better::Lower, 0.0);
+            }
+            _ => panic!("{line} is not a row"),
+        }
     }
     assert!(output.status.success(), "{script:?} ended with {}", output.status);
 }

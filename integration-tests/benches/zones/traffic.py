@@ -1,10 +1,12 @@
 """Measures a relayed topic, an ordinary one and Kafka in three zones, and prints rows as `name | relayed | others`.
 
+The last row has the samples for the table that compares Ottla with Kafka, as `name | [relayed, Kafka]`.
 The programs are those in OTTLA_BIN. The load is described in docs/reference/benchmark-method.md.
 """
 
 import argparse
 import itertools
+import json
 import os
 import random
 import re
@@ -223,6 +225,8 @@ def compare(bench: Bench, with_kafka: bool) -> None:
     for name, digits in DIGITS.items():
         compared = "; ".join(f"{shown(*it[name], digits=digits)}: {what}" for what, it in others.items())
         print(f"relayed topic: {name} | {shown(*relayed[name], digits=digits)} | {compared}{notes.get(name, '')}")
+    if with_kafka:
+        print(f"{CROSSINGS}, with the relay | {json.dumps([relayed[CROSSINGS], others['Kafka'][CROSSINGS]])}")
 
 
 def main() -> None:
