@@ -97,14 +97,23 @@ impl<H: Host> Running<'_, H> {
     /// Lets a follower that waits skip to its leader's local start. That needs no permit, since acks=all may depend on the follower.
     async fn confirm(&mut self) -> Result<(), UpkeepError> {
         let tier = self.view.tier;
-        let Some(uploaded) = tier.uploaded.filter(|_| self.view.wants_confirmation) else { return Ok(()) };
+        if tier.uploaded.is_none() || !self.view.wants_confirmation {
+            return Ok(());
+        }
         // The leader has verified their contents before it deleted its segments.
         let offsets = self.view.local_start.max(tier.log_start)..self.view.end;
         self.manifest().await?.check_objects(self.host.store(), &self.job.path, offsets).await?;
-        self.on_partition(move |partition, _| {
-            partition.tiering().confirm_uploaded(tier.generation, uploaded.end)
-        })
-        .await;
+        // That takes a request for each object. If only the earlier uploads were confirmed, a leader that deletes its segments sooner
+        // would always be ahead again. The follower has no records of the later ones, unless its log has grown.
+        let has_same_records = |now: &TierView| {
+            (now.tier.generation, now.end, now.led) == (tier.generation, self.view.end, None)
+        };
+        if let Some(now) = view(self.host, self.job).await?.filter(has_same_records) {
+            self.view = now;
+        }
+        let end = self.manifest().await?.end();
+        self.on_partition(move |partition, _| partition.tiering().confirm_uploaded(tier.generation, end))
+            .await;
         Ok(())
     }
 
