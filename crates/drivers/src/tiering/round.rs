@@ -103,8 +103,8 @@ impl<H: Host> Running<'_, H> {
         // The leader has verified their contents before it deleted its segments.
         let offsets = self.view.local_start.max(tier.log_start)..self.view.end;
         self.manifest().await?.check_objects(self.host.store(), &self.job.path, offsets).await?;
-        // That takes a request for each object. If only the earlier uploads were confirmed, a leader that deletes its segments sooner
-        // would always be ahead again. The follower has no records of the later ones, unless its log has grown.
+        // The check takes a request for each object, and the leader may upload and delete further segments meanwhile. The follower
+        // confirms those uploads too, or it would never catch up. Their objects need no check unless its own log has grown.
         let has_same_records = |now: &TierView| {
             (now.tier.generation, now.end, now.led) == (tier.generation, self.view.end, None)
         };
