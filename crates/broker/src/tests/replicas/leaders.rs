@@ -67,14 +67,16 @@ async fn who_comes_to_the_wrong_broker_is_told_who_leads_where_the_version_can_s
     cluster.create("t", &[]).await;
     let old = cluster.leader("t");
     let new = &cluster.nodes[&(3 - old.id)];
+    let topic = old.state.image().topic_by_name("t").unwrap().clone();
+    let client = old.client().await;
+    // A replica that has never fetched would begin its leadership by refusing clients, while it compares its log with the other's.
+    assert_eq!(produce(&client, &topic, -1, NEWEST_PRODUCE).await.0, ErrorCode::None);
     cluster.metadata.pass(20_000, &[new]);
     old.catch_up(&cluster.metadata).await;
     new.catch_up(&cluster.metadata).await;
     let epoch = cluster.metadata.partition("t").leader_epoch.0;
     assert!(epoch > 0, "there was an election");
 
-    let topic = old.state.image().topic_by_name("t").unwrap().clone();
-    let client = old.client().await;
     let elsewhere = named(ErrorCode::NotLeaderOrFollower, new, epoch);
     let nothing = (ErrorCode::NotLeaderOrFollower, (-1, -1), Vec::new());
     assert_eq!(ApiKey::Produce.served_versions(), Some((3, NEWEST_PRODUCE)));
