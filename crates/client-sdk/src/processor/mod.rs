@@ -87,6 +87,8 @@ struct Meters {
     handlers: HandlerMeters,
     commits: u64,
     aborts: u64,
+    /// Those of committed transactions. `handlers` also counts those of aborted ones.
+    dead_letters: u64,
     state_keys: usize,
     state_bytes: usize,
     /// `None` while there is none.
@@ -164,7 +166,8 @@ impl ProcessorHandle {
             .lag
             .map(|unread| unread + self.shared.uncommitted.load(Ordering::Relaxed) + u64::from(running));
         let mut meters = self.shared.meters();
-        let handlers = Some(HandlerStatistics { running: running.into(), ..meters.handlers.read() });
+        let (running, dead_letters) = (running.into(), meters.dead_letters);
+        let handlers = Some(HandlerStatistics { running, dead_letters, ..meters.handlers.read() });
         ProcessorStatistics {
             consumer: ConsumerStatistics { lag, handlers, ..consumer },
             commits: meters.commits,

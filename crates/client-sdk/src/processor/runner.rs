@@ -84,6 +84,7 @@ struct Failing {
 struct Pending {
     commit_at: Instant,
     records: usize,
+    dead_letters: u64,
     changed_bytes: usize,
     /// The partition of the last handled record, and its failure if it has become a dead letter.
     last: (i32, Option<Reason>),
@@ -180,6 +181,7 @@ impl Runner {
         let pending = self.pending.get_or_insert_with(|| Pending {
             commit_at: began + self.settings.commit_every,
             records: 0,
+            dead_letters: 0,
             changed_bytes: 0,
             last: (-1, None),
         });
@@ -232,6 +234,7 @@ impl Runner {
             Outcome::Handled | Outcome::DeadLetter => {
                 self.shared.uncommitted.store(pending.records as u64 + 1, Ordering::Relaxed);
                 pending.changed_bytes += partition.state.keep_attempt();
+                pending.dead_letters += u64::from(failure.is_some());
                 (pending.records, pending.last) = (pending.records + 1, (record.partition(), failure));
                 (partition.offset, self.state_bytes) =
                     (record.offset() + 1, others_bytes + partition.state.bytes());
@@ -332,9 +335,7 @@ impl Runner {
 
     /// Commits the pending transaction, or undoes it in the state and in the member's positions.
     async fn commit(&mut self) -> Result<(), Error> {
-        if self.pending.take().is_none() {
-            return Ok(());
-        }
+        let Some(Pending { dead_letters, .. }) = self.pending.take() else { return Ok(()) };
         let result = self.write().await;
         self.output.truncate(Mark::default());
         self.shared.uncommitted.store(0, Ordering::Relaxed);
@@ -350,7 +351,9 @@ impl Runner {
         match result {
             Ok(()) => {
                 self.shared.commit_failure.clear();
-                self.shared.meters().commits += 1;
+                let mut meters = self.shared.meters();
+                meters.commits += 1;
+                meters.dead_letters += dead_letters;
             }
             Err(_) => self.shared.meters().aborts += 1,
         }

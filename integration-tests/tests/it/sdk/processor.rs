@@ -153,7 +153,10 @@ fn records_that_fail_or_whose_results_are_rejected_become_dead_letters() {
         write(client, 0, "aEaPaXaaaLaaNa").await;
         let running = Running::start(with_dead_letters(client, options.attempts_max(3)).await, fail);
         until_shown(client, "a9").await;
+        let handle = running.handle.clone();
         running.close().await;
+        // The rejected results have aborted transactions that had dead letters.
+        assert_eq!(handle.statistics().consumer.handlers.unwrap().dead_letters, 5);
         let keys: String = dead_letters(client, 5).await.iter().map(|it| &it[..1]).collect();
         assert_eq!(keys, "EPXLN");
         assert_eq!(dead_letters(client, 2).await, ["E3", "P1"]);

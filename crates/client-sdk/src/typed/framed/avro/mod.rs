@@ -57,8 +57,9 @@ impl<T: DeserializeOwned + 'static> Decoder<T> {
     /// Reads Avro. `schema` is the reader's, which `T` matches as for [`Encoder::avro`]; it is not registered. Needs the feature `avro`.
     ///
     /// Records of other schemas are converted by Avro's schema resolution, with defaults, aliases and promotions. Of the logical types,
-    /// only [decimals](crate::typed#avro-decimals) are converted. For a topic with several types of records, use a union of them and an enum. `apache-avro` limits nesting to 32 levels,
-    /// unless the program calls its `max_decode_recursion_depth`.
+    /// only [decimals](crate::typed#avro-decimals) are converted. For a topic with several types of records, use a union of them and an
+    /// enum. `apache-avro` cannot read a record into a type without fields of its own, such as `serde_json::Value`. It limits nesting to
+    /// 32 levels, unless the program calls its `max_decode_recursion_depth`.
     ///
     /// ```no_run
     /// # use ottla_client_sdk::typed::{DecodeError, Decoder, SchemaRegistry};
