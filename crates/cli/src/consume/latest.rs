@@ -11,7 +11,7 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 
 use anyhow::{Result, anyhow, bail};
-use ottla_admin::changes::{self, Effect};
+use ottla_admin::changes::{self, Effect, RowChange};
 use ottla_admin::omissions;
 use ottla_admin::schemas::typed::Envelopes;
 use ottla_admin::schemas::{Decoder, Part, RegistryError, View};
@@ -30,13 +30,16 @@ pub(super) struct Latest {
     records: HashSet<Kept>,
     /// Whether the records are a change stream, as `--changes` says.
     has_changes: bool,
-    /// The last truncation of each topic's source table.
-    truncations: HashMap<String, ConsumerRecord>,
+    /// The last truncation of each source table, by topic.
+    truncations: HashMap<String, HashMap<SourceTable, ConsumerRecord>>,
     envelopes: Envelopes,
     bytes: usize,
     bytes_max: usize,
     without_key: i64,
 }
+
+/// See [`changes::Event::source_table`].
+type SourceTable = Option<u32>;
 
 /// It is compared by topic, partition and key.
 struct Kept {
@@ -44,6 +47,7 @@ struct Kept {
     /// What is compared instead of the key's bytes.
     decoded_key: Option<Box<str>>,
     is_deletion: bool,
+    table: SourceTable,
 }
 
 impl Latest {
@@ -57,14 +61,15 @@ impl Latest {
     /// # Errors
     /// The memory limit is exceeded, or a change cannot be decoded.
     pub async fn add(&mut self, record: &ConsumerRecord, decoder: &Decoder) -> Result<()> {
-        let (decoded_key, effect) = match record.value() {
+        let (decoded_key, (effect, table)) = match record.value() {
             _ if self.has_changes => decode(record, decoder).await?,
-            Some(value) if !self.is_empty_envelope(value) => (None, Effect::Write),
-            _ => (None, Effect::Delete),
+            Some(value) if !self.is_empty_envelope(value) => (None, (Effect::Write, None)),
+            _ => (None, (Effect::Delete, None)),
         };
         if effect == Effect::Truncate {
-            if self.truncations.get(record.topic()).is_none_or(|last| !precedes(record, last)) {
-                self.truncations.insert(record.topic().to_owned(), record.detached());
+            let of_topic = self.truncations.entry(record.topic().to_owned()).or_default();
+            if of_topic.get(&table).is_none_or(|last| !precedes(record, last)) {
+                of_topic.insert(table, record.detached());
             }
             return Ok(());
         }
@@ -72,7 +77,8 @@ impl Latest {
             self.without_key += 1;
             return Ok(());
         }
-        let kept = Kept { record: record.detached(), decoded_key, is_deletion: effect == Effect::Delete };
+        let kept =
+            Kept { record: record.detached(), decoded_key, is_deletion: effect == Effect::Delete, table };
         self.bytes += kept.memory_bytes();
         if let Some(previous) = self.records.replace(kept) {
             self.bytes -= previous.memory_bytes();
@@ -112,29 +118,34 @@ impl Latest {
             remark(&format!("ottla: --latest skipped {records} without a key"));
         }
         choose_among_partitions(&mut records);
-        let mut records =
-            Vec::from_iter(records.into_iter().filter(|kept| !kept.is_deletion).map(|kept| kept.record));
-        for truncation in self.truncations.values() {
-            let is_concurrent = |record: &&ConsumerRecord| {
-                (record.topic(), record.timestamp_ms()) == (truncation.topic(), truncation.timestamp_ms())
-                    && record.partition() != truncation.partition()
-            };
-            if let Some(record) = records.iter().find(is_concurrent) {
-                omissions::report(format!(
-                    "--latest may print deleted values: {} has the same timestamp as the truncation at {}",
-                    place(record),
-                    place(truncation)
-                ));
-            }
+        records.retain(|kept| !kept.is_deletion);
+        for (topic, of_topic) in &self.truncations {
+            of_topic.iter().for_each(|(table, truncation)| truncate(&mut records, topic, *table, truncation));
         }
-        records
-            .retain(|record| self.truncations.get(record.topic()).is_none_or(|last| !precedes(record, last)));
+        let mut records = Vec::from_iter(records.into_iter().map(|kept| kept.record));
         records.sort_unstable_by(|a, b| a.topic().cmp(b.topic()));
         for of_topic in records.chunk_by_mut(|a, b| a.topic() == b.topic()) {
             of_topic.sort_by_cached_key(|record| (record.partition(), record.offset()));
         }
         records
     }
+}
+
+/// Removes the rows that a truncation has deleted. If either does not name its source table, they count as being from the same.
+fn truncate(records: &mut Vec<Kept>, topic: &str, table: SourceTable, truncation: &ConsumerRecord) {
+    let is_affected =
+        |kept: &Kept| kept.record.topic() == topic && kept.table.zip(table).is_none_or(|(a, b)| a == b);
+    let is_concurrent = |Kept { record, .. }: &&Kept| {
+        record.timestamp_ms() == truncation.timestamp_ms() && record.partition() != truncation.partition()
+    };
+    if let Some(kept) = records.iter().filter(|kept| is_affected(kept)).find(is_concurrent) {
+        omissions::report(format!(
+            "--latest may print deleted values: {} has the same timestamp as the truncation at {}",
+            place(&kept.record),
+            place(truncation)
+        ));
+    }
+    records.retain(|kept| !is_affected(kept) || !precedes(&kept.record, truncation));
 }
 
 /// Sorts by key, and then by descending partition and offset. Each record has its own allocations, so the keys are collected first:
@@ -181,8 +192,14 @@ fn choose_among_partitions(records: &mut Vec<Kept>) {
     records.dedup_by(|a, b| a.key() == b.key());
 }
 
-/// The value of a key that has a schema, and what the record does to its key.
-async fn decode(record: &ConsumerRecord, decoder: &Decoder) -> Result<(Option<Box<str>>, Effect)> {
+/// The value of a key that has a schema, what the record does to its key, and in which table.
+async fn decode(
+    record: &ConsumerRecord,
+    decoder: &Decoder,
+) -> Result<(Option<Box<str>>, (Effect, SourceTable))> {
+    fn without_row<R>(change: RowChange<R>) -> (Effect, SourceTable) {
+        (change.effect, change.event.and_then(|event| event.source_table))
+    }
     let undecodable =
         |reason| anyhow!("--changes cannot decode {}, so nothing was printed: {reason}", place(record));
     let key = match decoder.view(record, Part::Key).await {
@@ -194,16 +211,14 @@ async fn decode(record: &ConsumerRecord, decoder: &Decoder) -> Result<(Option<Bo
         View::Unavailable(error) => return Err(undecodable(error.to_string())),
     };
     let effect = match decoder.view(record, Part::Value).await {
-        View::Null => Ok(Effect::Delete),
-        View::Plain(value) => {
-            changes::of_plain(value).map(|change| change.effect).map_err(|error| error.to_string())
-        }
+        View::Null => Ok((Effect::Delete, None)),
+        View::Plain(value) => changes::of_plain(value).map(without_row).map_err(|error| error.to_string()),
         View::Typed(typed) => typed
             .value()
             .and_then(|value| {
                 changes::of_value(typed.reader.root(), value).map_err(|error| error.to_string())
             })
-            .map(|change| change.effect),
+            .map(without_row),
         View::Undecodable(reason) => Err(reason),
         View::Unavailable(error) => Err(error.to_string()),
     };

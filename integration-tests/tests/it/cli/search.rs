@@ -265,3 +265,15 @@ fn latest_follows_the_deletions_of_a_change_stream() {
     send(&broker, "t", [record("int64", 4, event("?"))]);
     assert_has(&run(&broker, "consume t --latest --changes", 2).1, "t-0 offset 8");
 }
+
+#[test]
+fn latest_truncates_only_the_source_table_that_the_event_names() {
+    let broker = broker();
+    let event = |op: &str, table: &str| {
+        json!({"op": op, "before": null, "after": {}, "source": {"db": "shop", "table": table}}).to_string()
+    };
+    let inserts = ["eu", "us", "asia"].map(|table| json!({"key": table, "value": event("c", table)}));
+    let truncations = ["eu", "asia"].map(|table| json!({"value": event("t", table)}));
+    send(&broker, "t", inserts.into_iter().chain(truncations));
+    assert_eq!(quiet(&broker, "consume t --latest --changes --kcat-format %k,"), "us,");
+}
