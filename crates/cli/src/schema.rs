@@ -196,7 +196,8 @@ impl SchemaCommand {
 async fn register(file: &FileArgs, registry: &Registry, out: &mut OutputWriter) -> Result<()> {
     let (subject, source) = (&file.subject, file.source(registry).await?);
     refuse_misspelling(subject, file.new, registry).await?;
-    let Registered { id, version, is_new } = registry.register(subject, &source, file.normalize).await?;
+    let Registered { id, version, is_new } =
+        registry.register(subject, &source, file.normalize).await.map_err(|error| file.explain(error))?;
     let result = if is_new { "registered" } else { "unchanged" };
     let row = json!({"subject": subject, "version": version, "id": id, "type": source.kind.name(), "result": result});
     Ok(out.done(&row, &format!("subject {subject}: {result}, version {version}, id {id}"))?)
@@ -209,7 +210,11 @@ async fn check(
     out: &mut OutputWriter,
 ) -> Result<ExitCode> {
     let subject = &file.subject;
-    let verdict = registry.check(subject, &file.source(registry).await?, version, file.normalize).await?;
+    let source = file.source(registry).await?;
+    let verdict = registry
+        .check(subject, &source, version, file.normalize)
+        .await
+        .map_err(|error| file.explain(error))?;
     if matches!(verdict, Verdict::NewSubject) {
         refuse_misspelling(subject, file.new, registry).await?;
     }

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
-use ottla_admin::schemas::{Reference, Registry, SchemaType, Source, context, without_comments};
+use ottla_admin::schemas::{
+    Reference, Registry, RegistryError, SchemaType, Source, context, without_comments,
+};
 use ottla_protocol::settings::typed;
 use serde_json::Value;
 
@@ -13,6 +15,8 @@ use crate::failure::unreadable;
 
 /// Far more than a registry takes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+/// The registry's error code.
+const INVALID_SCHEMA: i32 = 42201;
 
 #[derive(Debug, Args)]
 pub struct FileArgs {
@@ -83,6 +87,20 @@ impl FileArgs {
         }
         Ok(Source { kind, text, references })
     }
+
+    /// Adds the file's name to a registry's error about its text.
+    pub fn explain(&self, error: RegistryError) -> anyhow::Error {
+        match error {
+            RegistryError::Refused { code: INVALID_SCHEMA, .. } => {
+                anyhow::Error::new(error).context(name(&self.file))
+            }
+            error => error.into(),
+        }
+    }
+}
+
+fn name(path: &Path) -> String {
+    if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() }
 }
 
 /// The type and the text of the schema in a file.
@@ -90,10 +108,8 @@ impl FileArgs {
 /// # Errors
 /// The file cannot be read, or its type is unclear.
 pub fn load(path: &Path, kind: Option<SchemaType>) -> Result<(SchemaType, String)> {
-    let name =
-        || if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
-    let bytes = read(path).with_context(|| unreadable(name()))?;
-    text(&bytes).and_then(|text| prepare(path, &text, kind)).with_context(name)
+    let bytes = read(path).with_context(|| unreadable(name(path)))?;
+    text(&bytes).and_then(|text| prepare(path, &text, kind)).with_context(|| name(path))
 }
 
 /// Like [`load`], for a schema that is not in a file of its own.

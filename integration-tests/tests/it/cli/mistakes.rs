@@ -266,6 +266,20 @@ fn a_misspelled_subject_is_refused_and_a_new_one_is_not() {
 }
 
 #[test]
+fn a_syntax_error_in_a_schema_names_the_file() {
+    let listener = format!("127.0.0.1:{}", free_port());
+    let broker = BrokerOptions::default().set("ottla.registry.listener", listener).start();
+    let file = NamedTempFile::with_suffix(".proto").expect("a file");
+    std::fs::write(&file, "message A { int32 a = }").expect("a file");
+    let path = file.path().display().to_string();
+    said_with(&broker, &words("schema register s -"), br#"syntax = "proto3"; message A {}"#);
+    for command in ["check", "register"] {
+        let error = errors(&broker.bootstrap(), &format!("schema {command} s {path}"), 2);
+        assert!(error.contains(&path), "{error}");
+    }
+}
+
+#[test]
 fn the_tail_of_a_partition_is_counted_in_records() {
     let broker = Broker::start_default();
     said(&broker, &words("topic create t -p 1"));
