@@ -202,13 +202,12 @@ fn of_readers(topic: &GrownTopic, grown: &[GrownTopic], readers: &[Reader], coun
         let Kind::Streams(topology) = kind else { continue };
         let mut misfits = topology.misfits_after(counts, grown);
         misfits.retain(|it| it.source == *name || it.topic == *name);
-        if !misfits.is_empty() {
+        if let Some((application, remedy)) = misfits.first().map(|it| it.application(id)) {
             let verb = if misfits.iter().any(|it| it.is_certain) { "will" } else { "may" };
             let reasons: Vec<String> = misfits.iter().take(NAMES_MAX).map(Misfit::text).collect();
             sentences.push(format!(
-                "Kafka Streams application {id} {verb} stop processing: {}. {}",
-                reasons.join("; "),
-                streams::REMEDY
+                "The {application} {id} {verb} stop processing: {}. {remedy}",
+                reasons.join("; ")
             ));
         }
     }

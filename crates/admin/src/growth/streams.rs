@@ -1,5 +1,5 @@
 //! Whether the internal topics of a Kafka Streams application fit its source topics. Streams never changes the partition count of an
-//! internal topic, and refuses to run if it differs from the one that the topology requires.
+//! internal topic, and refuses to run if it differs from the one that the topology requires. So does a processor of the Rust client.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,8 @@ use super::GrownTopic;
 
 /// The assignor of Kafka Streams in the classic protocol.
 pub(crate) const ASSIGNOR: &str = "stream";
-pub(crate) const REMEDY: &str = "The application runs again after you stop it and delete its internal topics and local state, or with a new `application.id`. It then has to rebuild its state from the source topics.";
+const REMEDY: &str = "The application runs again after you stop it and delete its internal topics and local state, or with a new `application.id`. It then has to rebuild its state from the source topics.";
+const EITHER_REMEDY: &str = "A processor of the Rust client runs again with a new group, and a Kafka Streams application with a new `application.id`. It then has to rebuild its state from the source topics.";
 const CHANGELOG: &str = "-changelog";
 /// The last two are those of foreign-key joins.
 const INTERNAL_SUFFIXES: [&str; 4] =
@@ -42,6 +43,18 @@ impl Misfit {
         let partitions = counted(self.partitions, "partition");
         format!("internal topic {topic} has {partitions}, but needs {required} to match topic {source}")
     }
+
+    /// What kind of application group `id` is, and how it runs again. A store of Kafka Streams can have a processor's name.
+    pub fn application(&self, id: &str) -> (&'static str, &'static str) {
+        match self.topic == processor_changelog(id, &self.source) {
+            true => ("stateful application", EITHER_REMEDY),
+            false => ("Kafka Streams application", REMEDY),
+        }
+    }
+}
+
+fn processor_changelog(id: &str, input: &str) -> String {
+    format!("{id}-{input}{CHANGELOG}")
 }
 
 pub(crate) enum Topology {
@@ -52,7 +65,7 @@ pub(crate) enum Topology {
 }
 
 impl Topology {
-    /// `None` unless the group is a Streams application that may have internal topics. `read` are the topics that it reads.
+    /// `None` unless the group is an application that may have internal topics. `read` are the topics that it reads.
     pub async fn of(
         admin: &Admin,
         group: &DescribedGroup,
@@ -66,7 +79,10 @@ impl Topology {
                 topology.and_then(|it| it.subtopologies).unwrap_or_default(),
             )));
         }
-        Ok(may_be_streams(group).then(|| Topology::infer(&group.id, read, groups, counts)).flatten())
+        let is_processor =
+            read.iter().any(|input| counts.contains_key(&processor_changelog(&group.id, input)));
+        let has_state = is_processor || may_be_streams(group);
+        Ok(has_state.then(|| Topology::infer(&group.id, read, groups, counts)).flatten())
     }
 
     pub(super) fn infer(

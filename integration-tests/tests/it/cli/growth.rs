@@ -128,3 +128,13 @@ fn the_changelog_that_stops_a_streams_group_is_named_before_and_after() {
     assert_eq!(found[0]["cause"], "internal-topic-mismatch", "{found:#?}");
     assert!(found[0]["hint"] == false && found[0].to_string().contains(misfit), "{found:#?}");
 }
+
+#[test]
+fn growing_the_input_of_a_running_processor_warns_that_it_will_stop() {
+    let (broker, mut connection) = started();
+    said(&broker, &["topic", "create", "g-t-changelog", "--partitions", "1"]);
+    await_assignment(&mut connection, &mut 0, 1);
+    let warnings = grow(&broker);
+    assert!(warnings.contains("The stateful application g will stop processing"), "{warnings}");
+    assert!(warnings.contains("runs again with a new group"), "{warnings}");
+}

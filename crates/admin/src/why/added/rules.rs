@@ -5,7 +5,7 @@ use ottla_client_sdk::internals::counted;
 use ottla_client_sdk::{DescribedGroup, GroupType, TopicPartition};
 
 use super::{Added, Facts, FirstFetch};
-use crate::growth::streams::{self, Misfit};
+use crate::growth::streams::Misfit;
 use crate::growth::{named, reset_command};
 use crate::why::{Cause, Finding, span};
 
@@ -53,13 +53,14 @@ impl Added {
             (false, true) => "may stop at its next rebalance",
             (false, false) => "may be unable to run",
         };
-        let text = format!("The Kafka Streams application {effect}: {}.", first.text());
+        let (application, remedy) = first.application(&group.id);
+        let text = format!("The {application} {effect}: {}.", first.text());
         let mut lines: Vec<String> = misfits.iter().filter(|it| *it != first).map(Misfit::text).collect();
         if group.group_type == GroupType::Classic {
             let caveat = "the internal topics were recognized by their names; a repartition topic is not affected if the application sets its partition count";
             lines.insert(0, caveat.to_owned());
         }
-        let finding = Finding::new(Cause::InternalTopicMismatch, text, lines, streams::REMEDY.to_owned());
+        let finding = Finding::new(Cause::InternalTopicMismatch, text, lines, remedy.to_owned());
         self.findings.push(finding.about(&first.source).hint_if(!first.is_certain));
     }
 
