@@ -57,8 +57,13 @@ impl<'a> Appender<'a> {
         let is_behind_refused = self.may_overtake || self.refused.is_behind(header, now_ms);
         let log = self.core.slot.usable_log()?;
         let log_start_offset = log.log_start_offset();
+        // A gap that compaction could explain is not accepted if a batch in it was refused.
+        let check = || match is_behind_refused {
+            true => log.producers().check(header),
+            false => log.check_producer(header, now_ms),
+        };
         if header.producer_id != ProducerId::NONE
-            && let SequenceCheck::Duplicate(first) = log.check_producer(header, now_ms)?
+            && let SequenceCheck::Duplicate(first) = check()?
         {
             if is_from_another_producer(log.config().copy, header, first) {
                 return Err(PartitionError::OutOfOrderSequence(format!(

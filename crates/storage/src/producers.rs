@@ -303,9 +303,9 @@ impl ProducerStates {
 
     /// Like [`ProducerStates::check`], for a log in which compaction may have removed batches below `gaps_below`. It may have
     /// removed even the last batch of a producer that the leader had forgotten; a replica that is filled after that takes an
-    /// earlier one for the last. So a producer that was silent for long may skip sequences, and then counts as unknown.
+    /// earlier one for the last. So a producer that was silent for long may skip sequences.
     pub fn check_behind_gaps(
-        &mut self,
+        &self,
         header: &BatchHeader,
         gaps_below: Offset,
         now_ms: i64,
@@ -316,8 +316,6 @@ impl ProducerStates {
             && let Some(entry) = self.producers.get(&header.producer_id.0)
             && entry.may_lack_batches(gaps_below, now_ms)
         {
-            self.producers.remove(&header.producer_id.0);
-            self.turns.retain(|(_, id)| *id != header.producer_id.0);
             return Ok(SequenceCheck::Fresh);
         }
         checked

@@ -232,11 +232,7 @@ impl Log {
 
     /// Checks producer epoch and sequence of a client's batch before the leader appends it; see
     /// [`ProducerStates::check_behind_gaps`].
-    pub fn check_producer(
-        &mut self,
-        header: &BatchHeader,
-        now_ms: i64,
-    ) -> Result<SequenceCheck, ProducerError> {
+    pub fn check_producer(&self, header: &BatchHeader, now_ms: i64) -> Result<SequenceCheck, ProducerError> {
         // The producer state is complete for what this leader has appended itself, since its leadership began.
         let led_from = self.epochs().latest().map_or(self.store.gaps_below, |latest| latest.start_offset);
         self.producers.check_behind_gaps(header, self.store.gaps_below.min(led_from), now_ms)

@@ -119,10 +119,9 @@ fn who_was_silent_for_long_may_leave_out_what_compaction_may_have_taken() {
         (20, 9, now_ms + 1, false),
         (5, 10, now_ms + 1, false),
     ] {
-        let mut states = written(&[batch(0, 0, 10)]);
+        let states = written(&[batch(0, 0, 10)]);
         let checked = states.check_behind_gaps(&batch(0, sequence, 1), Offset(gaps_below), now_ms);
         assert_eq!(checked == Ok(SequenceCheck::Fresh), is_fresh, "{sequence}, {gaps_below}, {now_ms}");
-        assert_eq!(states.knows(ProducerId(7)), !is_fresh);
     }
 }
 

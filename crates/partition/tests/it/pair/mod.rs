@@ -171,6 +171,10 @@ fn what_was_sent_behind_a_batch_that_is_refused_for_good_is_out_of_order_in_a_co
     };
     leader.partition.note_refused_for_good(&refused, later);
     assert!(matches!(send(8, 6), Err(PartitionError::OutOfOrderSequence(_))));
+    assert!(
+        send(8, 0).unwrap().duplicate_of.is_some(),
+        "the refusal has not made the leader forget the producer"
+    );
     send(8, 5).unwrap();
 }
 

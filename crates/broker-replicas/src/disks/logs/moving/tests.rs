@@ -204,7 +204,7 @@ fn open(logs: &Logs, on_damage: OnDamage) -> Result<Log, LogError> {
     logs.open_log(&key(0), &log_config(), on_damage, 0).map(|opened| opened.log)
 }
 
-fn assert_has(log: &mut Log, told: Told, case: &str) {
+fn assert_has(log: &Log, told: Told, case: &str) {
     let (start, end) = (log.start_offset().0, log.end_offset().0);
     assert!(end >= told.end && start >= told.start && start <= DELETED_BELOW, "{case}: {start} to {end}");
     for offset in start..end {
@@ -226,7 +226,7 @@ const DELETED_BELOW: i64 = 9;
 fn check(crashed: impl Fn() -> FaultyFiles, told: Told, case: &str) -> bool {
     let files = crashed();
     let logs = start(&files, "/a,/b", told);
-    assert_has(&mut open(&logs, OnDamage::Refuse).expect(case), told, case);
+    assert_has(&open(&logs, OnDamage::Refuse).expect(case), told, case);
     let place = logs.directory_of(&key(0)).unwrap();
     logs.delete_departed(&image(place), ME);
     let there = files.list(Path::new(DIRECTORIES[1 - place].0)).unwrap();
@@ -235,11 +235,11 @@ fn check(crashed: impl Fn() -> FaultyFiles, told: Told, case: &str) -> bool {
 
     let logs = start(&crashed(), DIRECTORIES[told.place].0, told);
     match open(&logs, OnDamage::Refuse) {
-        Ok(mut log) => assert_has(&mut log, told, case),
+        Ok(log) => assert_has(&log, told, case),
         Err(error) => {
             assert!(place != told.place && error.to_string().contains("it was moved"), "{case}: {error}");
             // A follower continues with what is there.
-            assert_has(&mut open(&logs, OnDamage::Cut).unwrap(), Told { end: 0, ..told }, case);
+            assert_has(&open(&logs, OnDamage::Cut).unwrap(), Told { end: 0, ..told }, case);
             assert!(open(&logs, OnDamage::Refuse).is_ok(), "{case}");
             return true;
         }
