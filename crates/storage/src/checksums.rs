@@ -7,7 +7,7 @@
 //!
 //! * The first checksum is created after the file has its name.
 //! * A later one is created before the file is replaced, and the older ones are removed afterwards.
-//! * The checksums are removed before the file is removed or changed in place.
+//! * The checksums are removed before an intact file is removed or changed in place.
 //!
 //! Existing checksums are always kept up to date. A file gets its first one only in a log directory that has [`IN_USE_FILE`]. The
 //! broker creates that once it has joined its cluster, so that neither a failed start nor an offline repair changes a directory's format.
@@ -136,6 +136,12 @@ impl CheckedFile {
     pub(crate) fn remove(&mut self, files: &dyn Files) -> io::Result<()> {
         self.remove_checksums(files)?;
         remove_if_there(files, &self.path).map(drop)
+    }
+
+    /// Like [`CheckedFile::remove`] for a file that does not match. It goes first, since it would be accepted without its checksums.
+    pub(crate) fn remove_damaged(&mut self, files: &dyn Files) -> io::Result<()> {
+        remove_if_there(files, &self.path)?;
+        self.remove_all_but(files, None)
     }
 
     fn add(&mut self, files: &dyn Files, checksum: u32) -> io::Result<()> {
@@ -281,6 +287,20 @@ mod tests {
                 crash_everywhere(&files, from, &|second| drop(read(second).unwrap()));
             }
         });
+    }
+
+    #[test]
+    fn no_crash_during_its_removal_makes_a_damaged_file_count_as_intact() {
+        let files = disk(true);
+        write(&files, "new");
+        checkpoint::write_atomically(&files, Path::new("/d/f"), b"old").unwrap();
+        let from = files.operation_count();
+        file(&files).remove_damaged(&files).unwrap();
+        assert_eq!(read(&files), Ok(None));
+        for at in from..=files.operation_count() {
+            let found = read(&files.crash_image(at, Survival::All, 0));
+            assert!(!matches!(found, Ok(Some(_))), "{at}: {found:?}");
+        }
     }
 
     #[test]

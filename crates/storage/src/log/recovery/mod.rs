@@ -298,7 +298,7 @@ fn read_epochs(
         Err(CheckpointError::Io { source, .. }) => Err(failed(source)),
         Err(error @ CheckpointError::Damaged { .. }) => {
             report.warnings.push(format!("{error}; the leader epochs are read from the segments"));
-            file.remove(store.files()).map_err(failed)?;
+            file.remove_damaged(store.files()).map_err(failed)?;
             store.is_changed = true;
             Ok(LeaderEpochs::default())
         }
