@@ -150,8 +150,7 @@ pub(crate) struct History {
     /// When each replaced leader first acknowledged a write. `None` before the lasting fault.
     replaced_since_us: Option<BTreeMap<(Tp, LeaderEpoch), u64>>,
     unreplicated: unreplicated::Leaderships,
-    /// The leader epochs that have ended with a handover, and until when their leaders wait for its outcome.
-    handed_over: BTreeMap<(Tp, LeaderEpoch), u64>,
+    handed_over: BTreeMap<(Tp, LeaderEpoch), unreplicated::HandedOver>,
     /// The leader epochs that have ended while their leaders were stalled.
     replaced_in_stall: BTreeSet<(Tp, LeaderEpoch)>,
     forced_election_us: Option<u64>,

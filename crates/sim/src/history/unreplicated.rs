@@ -31,6 +31,14 @@ pub(super) struct Unreplicated {
     has_reported_loss: bool,
 }
 
+/// A leadership that has ended with a handover.
+pub(super) struct HandedOver {
+    /// Until when its leader waits for the outcome.
+    until_us: u64,
+    /// Where the successor's log has ended. After a stall, a leader acknowledges records some time after it has appended them.
+    end: Offset,
+}
+
 pub(super) type Leaderships = BTreeMap<Tp, Unreplicated>;
 
 impl History {
@@ -46,7 +54,11 @@ impl History {
         let Some(partition) = self.image.partition(tp.0, tp.1) else { return };
         if partition.leader.0 == broker.cast_signed() {
             self.unreplicated.entry(tp).or_default().acknowledged = Some((end, life));
-        } else if self.handed_over.get(&(tp, epoch)).is_some_and(|until_us| env.now_us < *until_us) {
+        } else if self
+            .handed_over
+            .get(&(tp, epoch))
+            .is_some_and(|it| env.now_us < it.until_us && end > it.end)
+        {
             self.violate(
                 env,
                 format!("acks=1: broker {broker} acknowledges {end} of {} after its handover", tp.1),
@@ -128,11 +140,12 @@ impl History {
         if is_cut_off {
             return env.trace.count("handovers without an answer");
         }
-        if let Some(named_us) = known.named_us {
-            self.handed_over
-                .insert((tp, before.leader_epoch), named_us + 1000 * HANDOVER_ANSWER_MS.unsigned_abs());
-        }
         let view = |id: BrokerId| self.views.get(&(id.0.cast_unsigned(), tp));
+        if let Some(named_us) = known.named_us {
+            let until_us = named_us + 1000 * HANDOVER_ANSWER_MS.unsigned_abs();
+            let end = view(next).map_or(Offset(0), |it| it.end);
+            self.handed_over.insert((tp, before.leader_epoch), HandedOver { until_us, end });
+        }
         let is_same_process = |life: u64| view(before.leader).is_some_and(|it| it.life == life);
         let Some((end, _)) = known.acknowledged.filter(|(_, life)| is_same_process(*life)) else { return };
         // A successor that has crashed meanwhile may have lost what it had fetched.
