@@ -46,7 +46,7 @@ use ottla_partition::Partition;
 use ottla_partition::replicate::Now;
 use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::generated::broker_registration::DirectoryEpoch;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Uuid};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Uuid};
 use ottla_protocol::records::BatchHeader;
 use ottla_storage::checkpoint::RECOVERY_POINT_FILE;
 use ottla_storage::compaction::KeyHash;
@@ -236,7 +236,7 @@ pub(crate) struct Process {
     /// The index of the directory in which a move has left a second log of a partition.
     spares: BTreeMap<Tp, usize>,
     /// Damage that was found since the history last looked.
-    damage: Vec<(Tp, String)>,
+    damage: Vec<(Tp, Option<Offset>, String)>,
     /// By the number of the question.
     writes: BTreeMap<Correlation, (ParkedWrite, Question)>,
     markers: Vec<PendingMarkers>,
@@ -702,8 +702,8 @@ impl Process {
         self.answer_deletes(env);
         self.answer_followers(env, history);
         self.handle_partition_events(env);
-        for (tp, why) in std::mem::take(&mut self.damage) {
-            history.check_undamaged(env, self.address(), tp, &why);
+        for (tp, cut_at, why) in std::mem::take(&mut self.damage) {
+            history.check_undamaged(env, (self.address(), tp), cut_at, &why);
         }
         for tp in std::mem::take(&mut self.mended) {
             // No other node relies on what it had.

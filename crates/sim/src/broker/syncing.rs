@@ -36,7 +36,7 @@ impl Process {
                     });
                     env.trace.tell(|| format!("broker {} opened {tp:?} {bounds:?}: {report:?}", self.id));
                     if let Some(damage) = &report.damage {
-                        self.damage.push((tp, format!("{damage:?}")));
+                        self.damage.push((tp, Some(damage.from), format!("{damage:?}")));
                         env.trace.count("damage cut");
                     }
                 }
@@ -53,7 +53,7 @@ impl Process {
                 PartitionEvent::Damaged(tp, why) => {
                     env.trace.count("damage met");
                     env.trace.tell(|| format!("broker {} is damaged in {}: {why}", self.id, tp.1));
-                    self.damage.push((tp, why));
+                    self.damage.push((tp, None, why));
                 }
                 PartitionEvent::Repaired(tp) => {
                     env.trace.count("damage repaired");

@@ -1,5 +1,8 @@
-//! Invariant: a move between log directories loses nothing, whenever the power fails. The replica comes back without damage, and with
-//! all committed records that it had on disk. No other invariant would show that, since it is filled again from the others.
+//! Invariant: a move between log directories loses nothing, whenever the power fails. The replica comes back with all committed records
+//! that it had on disk, and without damage to anything that was synced. No other invariant would show that, since it is filled again from
+//! the others.
+
+use ottla_protocol::ids::Offset;
 
 use super::{History, ReplicaView};
 use crate::env::Env;
@@ -16,9 +19,17 @@ impl History {
             && self.rotten.iter().all(|(of, within, _)| (*of, *within) != (broker, tp))
     }
 
-    /// Called when a broker finds damage in a log.
-    pub(crate) fn check_undamaged(&mut self, env: &Env, broker: Address, tp: Tp, why: &str) {
-        if self.must_be_intact(broker, tp) {
+    /// Called when a broker finds damage in a log. `cut_at` is the offset of damage that it has found in its recovery.
+    pub(crate) fn check_undamaged(
+        &mut self,
+        env: &Env,
+        (broker, tp): (Address, Tp),
+        cut_at: Option<Offset>,
+        why: &str,
+    ) {
+        // A crash image can keep the later of two unsynced writes to a sector without the earlier one, which recovery takes for damage.
+        let was_unsynced = cut_at.zip(self.views.get(&(broker, tp))).is_some_and(|(at, it)| at >= it.durable);
+        if !was_unsynced && self.must_be_intact(broker, tp) {
             self.violate(env, format!("directories: the moved {tp:?} of broker {broker} is damaged: {why}"));
         }
     }
