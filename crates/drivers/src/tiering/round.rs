@@ -95,7 +95,7 @@ impl<H: Host> Running<'_, H> {
     }
 
     /// Lets a follower that waits skip to its leader's local start. That needs no permit, since acks=all may depend on the follower.
-    async fn confirm(&mut self) -> Result<(), UpkeepError> {
+    pub(super) async fn confirm(&mut self) -> Result<(), UpkeepError> {
         let tier = self.view.tier;
         if tier.uploaded.is_none() || !self.view.wants_confirmation {
             return Ok(());

@@ -24,6 +24,7 @@ use ottla_tier::{Manifest, MemoryStore, OwnerMark, TopicPath, at_once, read_batc
 
 use super::*;
 
+mod following;
 mod ownership;
 mod repairs;
 
