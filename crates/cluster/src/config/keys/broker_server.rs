@@ -177,7 +177,7 @@ keys! {
     ).sensitive();
     pub const OTTLA_GROUPS_BYTES_MAX: Key<usize> = KeyDef::new(
         "ottla.groups.bytes.max", Long, Some("1073741824"), ReadOnly, AtLeast(0),
-        Honoured("Maximum memory in bytes that a broker uses for consumer groups: metadata and assignments of their members, committed offsets, the state of share groups, and the history of their rebalances. Near the limit, groups that have been idle for `offsets.retention.minutes` are evicted, the oldest first. If there are none, requests that need more get the error COORDINATOR_NOT_AVAILABLE, after which clients retry. If unset, it shrinks to fit the memory limit of the broker's cgroup."),
+        Honoured("Maximum memory in bytes that a broker uses for consumer groups: metadata and assignments of their members, committed offsets, and the history of their rebalances. The stored state of share groups has a separate budget of at least the same size. Near the limit, groups that have been idle for `offsets.retention.minutes` are evicted, the oldest first. If there are none, requests that need more get the error COORDINATOR_NOT_AVAILABLE, after which clients retry. If unset, it shrinks to fit the memory limit of the broker's cgroup."),
     );
     pub const OTTLA_HISTORY_BYTES_MAX: Key<usize> = KeyDef::new(
         "ottla.history.bytes.max", Long, Some("67108864"), ReadOnly, AtLeast(0),
