@@ -195,18 +195,22 @@ impl Cost {
             let settings = settings(client, &cost.topics, &topics).await;
             cost.savings = model::savings(&cost.topics, &settings, &rates, &layout, &prices);
             cost.notes = notes(&cost, &layout, measure.is_some());
-            let direct = model::mostly_direct(&cost.topics, &settings).join(", ");
-            cost.notes.extend((!direct.is_empty()).then(|| {
+            // A single failed request is not worth a note.
+            let faults =
+                after.iter().filter(|(_, said)| said.relay_fault_ms >= 1000).filter_map(|(id, said)| {
+                    let (fault, time) = (said.relay_fault.as_ref()?, span(said.relay_fault_ms));
+                    Some(format!("Broker {id} has sent relayed records directly for {time}: {fault}"))
+                });
+            let (faults, direct) =
+                (Vec::from_iter(faults), model::mostly_direct(&cost.topics, &settings).join(", "));
+            cost.notes.extend((faults.is_empty() && !direct.is_empty()).then(|| {
                 format!(
                     "Most records of these relayed topics still cross zones: {direct}. Brokers send records directly if objects would be \
                      too small to save money, or if a producer's zone has no in-sync replica. If the traffic is heavy, raise the \
                      producers' `batch.size` and `linger.ms`."
                 )
             }));
-            cost.notes.extend(after.iter().filter_map(|(id, said)| {
-                let (fault, time) = (said.relay_fault.as_ref()?, span(said.relay_fault_ms));
-                Some(format!("Broker {id} has sent relayed records directly for {time}: {fault}"))
-            }));
+            cost.notes.extend(faults);
             Ok(cost)
         })
     }

@@ -1,4 +1,4 @@
-//! The finding that producers of a relayed topic are limited by their five requests in flight.
+//! The hint that producers of a relayed topic may be limited by their five requests in flight.
 
 use ottla_client_sdk::TopicWriter;
 
@@ -15,14 +15,15 @@ pub(super) fn finding(topic: &str, writers: &[TopicWriter]) -> Option<Finding> {
         })
         .collect();
     let text = format!(
-        "Producers of topic {topic} are limited by their five requests in flight. The topic is relayed, so each request waits for the \
+        "Producers of topic {topic} may be limited by their five requests in flight. The topic is relayed, so each request waits for the \
          bucket, and further records wait in the producer."
     );
-    let remedy = "Send larger requests. In Java, raise `batch.size`, `max.request.size` and `linger.ms`. librdkafka sends one partition \
+    let remedy = "If they fall behind, send larger requests. In Java, raise `batch.size`, `max.request.size` and `linger.ms`. librdkafka sends one partition \
                   per request: raise `linger.ms`, `batch.size` and `batch.num.messages`, or use fewer partitions or more producers. A \
                   lower `ottla.relay.linger.ms` on the brokers also helps, but costs more requests.";
+    // A producer that keeps up looks the same, if it sends a request for each partition.
     (!lines.is_empty())
-        .then(|| Finding::new(Cause::InFlightLimit, text, lines, remedy.to_owned()).about(topic))
+        .then(|| Finding::new(Cause::InFlightLimit, text, lines, remedy.to_owned()).about(topic).hint())
 }
 
 #[cfg(test)]
@@ -30,11 +31,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_limited_producers_are_named() {
+    fn only_limited_producers_are_named_and_only_in_a_hint() {
         let mut writers = [TopicWriter::default(), TopicWriter::default()];
         assert!(finding("t", &writers).is_none());
         (writers[1].client_id, writers[1].is_limited_by_requests_in_flight) = ("shop".to_owned(), true);
-        let evidence = finding("t", &writers).unwrap().evidence;
+        let Finding { evidence, is_hint, .. } = finding("t", &writers).unwrap();
+        assert!(is_hint);
         assert!(matches!(&evidence[..], [line] if line.starts_with("shop")), "{evidence:?}");
     }
 }

@@ -300,6 +300,6 @@ impl Item for Load {
     }
 
     fn unanswered() -> Self::Outcome {
-        Err("it has not responded in time".to_owned())
+        Err("it has not responded in time, and may be down or unreachable".to_owned())
     }
 }
