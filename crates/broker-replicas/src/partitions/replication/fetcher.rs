@@ -367,7 +367,7 @@ fn tell(notice: Notice<'_>) {
             tracing::debug!(%partition, ?code, "a leader rejected the fetch of a partition");
         }
         Notice::Truncated { partition, end, lost: None } => {
-            tracing::info!(%partition, end = end.0, "the log now ends where it agrees with the leader's; no committed record is lost");
+            tracing::info!(%partition, end = end.0, "the log now ends where it agrees with the leader's");
         }
         Notice::Truncated { partition, lost: Some((from, until)), .. } => tracing::error!(
             %partition, from = from.0, until = until.0,
