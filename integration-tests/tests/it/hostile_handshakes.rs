@@ -3,7 +3,7 @@
 
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ottla_integration_tests::batch::Batch;
 use ottla_integration_tests::broker::free_port;
@@ -69,14 +69,19 @@ impl Fixture {
 }
 
 #[test]
-fn a_client_that_exits_during_its_handshake_is_recorded_without_a_warning() {
+fn abandoned_handshakes_are_recorded_only_if_they_persist_and_without_a_warning() {
     const REASON: &str = "closed the connection during the TLS handshake";
     let (tls, secured) = (Tls::issue(), free_port());
     let mut broker = tls.options(secured).start();
-    let mut client = connected(([127, 0, 0, 1], secured).into(), 1).remove(0);
-    tls.session().write_tls(&mut client).expect("a connection");
-    drop(client);
-    wait_until(Duration::from_secs(30), "the log line", || broker.log_text().contains(REASON).then_some(()));
+    let began = Instant::now();
+    wait_until(Duration::from_secs(60), "the log line", || {
+        let mut client = connected(([127, 0, 0, 1], secured).into(), 1).remove(0);
+        tls.session().write_tls(&mut client).expect("a connection");
+        drop(client);
+        std::thread::sleep(Duration::from_millis(500));
+        broker.log_text().contains(REASON).then_some(())
+    });
+    assert!(began.elapsed() >= Duration::from_secs(15), "recorded after {:?}", began.elapsed());
     broker.stop();
     let log = broker.log_text();
     assert!(!log.lines().any(|line| line.contains(REASON) && line.contains("WARN")), "{log}");

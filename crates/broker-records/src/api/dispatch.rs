@@ -20,7 +20,7 @@ use crate::api::relay::links::FORWARDED_APIS;
 use crate::api::request::{RawRequest, STALE};
 use crate::api::routes::{Observed, Overlaps, Routes};
 use crate::api::state::State;
-use crate::limits::DECODED_BYTES_MAX;
+use crate::limits::{DECODED_BYTES_MAX, ERROR_PATIENCE_MS};
 
 /// What is remembered of a request without a valid login. Kafka has no code for that.
 const LOGIN_REQUIRED: &str = "LOGIN_REQUIRED";
@@ -196,13 +196,18 @@ impl Service for Dispatch {
     fn failed(&self, connection: &ConnectionInfo, failure: Failure, why: &dyn Display) {
         self.state.authorization.audit.connection_failed(connection, failure, why);
         let mut sender = Sender::of(connection);
-        if matches!(failure, Failure::Refused | Failure::Handshake | Failure::Certificate) {
+        let is_abandoned = failure == Failure::HandshakeAbandoned;
+        if is_abandoned || matches!(failure, Failure::Refused | Failure::Handshake | Failure::Certificate) {
             // It may have been about to log in, or to show a certificate.
             (sender.user, sender.is_proven) = (connection.principal(), failure == Failure::Refused);
         }
         let is_login_limit = failure == Failure::FrameTooLarge && connection.login_max().is_some();
         let setting = if is_login_limit { " (sasl.server.max.receive.size, until the login)" } else { "" };
-        self.state.errors.note(sender, Occurrence::new(None, failure.name(), &format!("{why}{setting}")));
+        let reason = format!("{why}{setting}");
+        // Unlike a client that has exited, one that rejects the broker's certificate without an alert keeps trying.
+        let patience_ms = if is_abandoned { ERROR_PATIENCE_MS } else { 0 };
+        let occurrence = Occurrence { patience_ms, ..Occurrence::new(None, failure.name(), &reason) };
+        self.state.errors.note(sender, occurrence);
     }
 
     fn closed(&self, connection: &Arc<ConnectionInfo>) {

@@ -115,6 +115,7 @@ impl Audit {
             | Failure::FrameTooLarge
             | Failure::Refused
             | Failure::Handshake
+            | Failure::HandshakeAbandoned
             | Failure::WrongProtocol
             | Failure::InvalidFrame
             | Failure::Stalled => return,

@@ -7,6 +7,8 @@ pub enum Failure {
     Refused,
     /// The TLS handshake has failed, or the client has not begun one.
     Handshake,
+    /// The client has disconnected during the TLS handshake, as healthy clients do when they exit.
+    HandshakeAbandoned,
     /// The client's certificate is missing or was rejected.
     Certificate,
     /// The client speaks TLS or HTTP where neither is expected.
@@ -27,7 +29,7 @@ impl Failure {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Refused => "CONNECTION_REFUSED",
-            Self::Handshake | Self::Certificate => "TLS_HANDSHAKE_FAILED",
+            Self::Handshake | Self::HandshakeAbandoned | Self::Certificate => "TLS_HANDSHAKE_FAILED",
             Self::WrongProtocol => "WRONG_PROTOCOL",
             Self::FrameTooLarge => "REQUEST_TOO_LARGE",
             Self::InvalidFrame => "INVALID_FRAME",

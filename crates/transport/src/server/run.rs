@@ -361,7 +361,7 @@ fn admit_tls(
             }
             // Not a warning, since healthy clients also exit while they connect to further brokers.
             Some(Err(HandshakeError::Abandoned(reason))) => {
-                registration.service().failed(registration.info(), Failure::Handshake, &reason)
+                registration.service().failed(registration.info(), Failure::HandshakeAbandoned, &reason)
             }
             Some(Err(HandshakeError::Reason(reason))) => {
                 log_bad_end(&registration, Some(Failure::Handshake), &reason)
