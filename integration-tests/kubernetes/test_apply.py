@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 from certificates import issue_certificate
 from confluent_kafka.admin import AdminClient
-from namespace import CHART, CommandError, run
+from namespace import CHART, CommandError, run, until
 
 ANNA = "anna@example.com"
 
@@ -80,7 +80,9 @@ def test_records_are_deleted_only_when_the_values_ask_for_it(namespace):
     assert "--allow-data-loss" in namespace.kubectl("logs", "job/ottla-apply")
     # The first revision prunes, and lacks the topic.
     namespace.helm("rollback", "ottla", "1")
-    namespace.helm("uninstall", "ottla", "--wait", "--cascade=foreground")
+    # With --wait, Helm 4.2 sometimes fails at once because a resource is still terminating.
+    namespace.helm("uninstall", "ottla")
+    until("the broker's pod to be deleted", lambda: "ottla-broker-1" not in namespace.items("pods"))
     namespace.install("single.yaml", *values)
     assert ottla("consume", "shop.added") == "record\n"
 
