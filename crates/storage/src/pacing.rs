@@ -167,6 +167,8 @@ impl Pacer {
 
     /// Notes an urgent frame of a journal, and whether it began while others were in flight.
     pub fn note_frame(&self, size_bytes: u64, took: Duration, overlapped: bool) {
+        // For files in memory, `took` only measures the load on the processor, on which a simulation must not depend.
+        let took = if matches!(self.mode, Mode::Measured { .. }) { took } else { Duration::ZERO };
         self.update(|state| state.policy.note_urgent(size_bytes, took, overlapped));
     }
 

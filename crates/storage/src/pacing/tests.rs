@@ -230,3 +230,17 @@ fn frames_overlap_only_on_a_device_that_is_slow_enough_and_serves_them_in_parall
     assert_eq!([MS / 10, 2 * MS, 10 * MS].map(|latency| frames_max(latency, 32)), [1, 5, FRAMES_MAX]);
     assert!(frames_max(10 * MS, 1) <= 2);
 }
+
+#[test]
+fn pacers_for_files_in_memory_do_not_depend_on_the_duration_of_writes() {
+    for create in [Pacer::unpaced, || Pacer::fixed(4096)] {
+        let [quick, slow] = [Duration::from_micros(1), 50 * MS].map(|took| {
+            let pacer = create();
+            drop(pacer.acquire(IoClass::Writes, 4096));
+            pacer.note_urgent(100, took);
+            pacer.device()
+        });
+        assert!(quick.window_bytes > 0);
+        assert_eq!(quick, slow);
+    }
+}
