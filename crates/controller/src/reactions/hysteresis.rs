@@ -147,6 +147,12 @@ impl Hysteresis {
                 }
             }
         }
+        // The choice may have moved a broken link to the broker at its other end. The link must not be used in between.
+        if !for_links.is_empty() && !are_links_due && !wanted.is_failing_over {
+            changes.retain(|(id, target)| {
+                image.broker(*id).is_none_or(|it| it.condition.broken_links.is_subset(&target.broken_links))
+            });
+        }
         // The choice has judged these degradations together. A part of them may do harm.
         for (id, target, cause) in for_links.into_iter().filter(|_| are_links_due) {
             new_causes.push(cause);

@@ -84,6 +84,17 @@ fn one_end_of_a_link_is_kept_until_another_broker_explains_more() {
 }
 
 #[test]
+fn a_broker_does_not_recover_while_the_other_end_of_its_link_is_about_to_be_degraded() {
+    let mut c = Cluster::with_links(3, &[1, 2, 3]);
+    c.script.settings.straggler_timing.recovery_ms = 250;
+    c.script.settings.straggler_timing.link_ms = 2000;
+    c.soft_state = SoftState::new(c.script.image(), &c.script.settings, c.now_ms);
+    assert_eq!(c.cut(5, &[(2, 1)]), [1]);
+    assert_eq!(c.cut(1, &[(2, 1), (2, 3)]), [1]);
+    assert_eq!(c.cut(3, &[(2, 1), (2, 3)]), [2]);
+}
+
+#[test]
 fn of_two_degraded_replicas_without_lists_of_links_the_one_whose_cause_names_the_leader_leaves() {
     let mut c = Cluster::with_links(5, &[5, 4, 3]);
     c.script.decide(|controller, _| {
