@@ -74,11 +74,13 @@ fn abandoned_handshakes_are_recorded_only_if_they_persist_and_without_a_warning(
     let (tls, secured) = (Tls::issue(), free_port());
     let mut broker = tls.options(secured).start();
     let began = Instant::now();
+    let mut next_attempt = began;
     wait_until(Duration::from_secs(60), "the log line", || {
-        let mut client = connected(([127, 0, 0, 1], secured).into(), 1).remove(0);
-        tls.session().write_tls(&mut client).expect("a connection");
-        drop(client);
-        std::thread::sleep(Duration::from_millis(500));
+        if Instant::now() >= next_attempt {
+            let mut client = connected(([127, 0, 0, 1], secured).into(), 1).remove(0);
+            tls.session().write_tls(&mut client).expect("a connection");
+            next_attempt = Instant::now() + Duration::from_millis(500);
+        }
         broker.log_text().contains(REASON).then_some(())
     });
     assert!(began.elapsed() >= Duration::from_secs(15), "recorded after {:?}", began.elapsed());
