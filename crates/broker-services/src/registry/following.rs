@@ -118,7 +118,9 @@ impl SchemaRegistry {
                     if (exists || !is_empty)
                         && let Ok(followed) = this.latest().await
                     {
-                        if this.partitions.config.registry.address.is_some() {
+                        // An empty topic may have been created for a copy, which has yet to close it and to align its settings.
+                        let has_records = followed.position.next > Offset(0);
+                        if has_records && this.partitions.config.registry.address.is_some() {
                             this.take_over().await;
                         }
                         this.look_for_lost_ids(&followed).await;

@@ -152,6 +152,19 @@ async fn a_topic_is_taken_over_and_nothing_is_appended_behind_an_unread_record()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_empty_topic_is_left_alone_until_the_first_write() {
+    let broker = open(&[]).await;
+    broker.create(TOPIC, 1, &[]).await;
+    let state = broker.broker.state();
+    let protection = until("protection", || async { state.image().is_protected(TOPIC) });
+    // The registry looks at its topic twice a second.
+    assert!(tokio::time::timeout(std::time::Duration::from_millis(1500), protection).await.is_err());
+    assert_eq!(register(&broker, "a", "int").await.0, 200);
+    assert!(state.image().is_protected(TOPIC));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_topic_with_several_partitions_is_refused_and_a_closed_one_is_only_read() {
     let broker = open(&[]).await;
     broker.create(TOPIC, 2, &[]).await;
