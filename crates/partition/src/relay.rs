@@ -17,6 +17,7 @@
 pub mod cache;
 mod entry;
 pub mod gatherer;
+mod moving;
 mod object;
 mod sending;
 
@@ -27,13 +28,12 @@ use crate::partition::Inner;
 #[cfg(doc)]
 use crate::partition::Partition;
 pub use entry::{Admission, Forward};
+use moving::EntryChange;
+pub use moving::Misdirected;
 pub use object::{Location, RelayObject};
 pub(crate) use sending::Delivery;
 use sending::RelayedBatches;
 pub use sending::{Gather, Relaying, Transport};
-
-/// How long after the start of a leader epoch the producers of a relayed partition may still be moving to their new entries.
-const MOVING_MS: i64 = 5000;
 
 /// The state of a partition that is relayed, or has been.
 #[derive(Debug)]
@@ -41,28 +41,20 @@ pub(crate) struct RelayState {
     /// `None` while the topic is not relayed, or this replica is not in sync.
     pub(crate) route: Option<RelayRoute>,
     epoch: LeaderEpoch,
-    /// When the last epoch began that has changed the entries, by the wall clock.
-    changed_ms: i64,
+    change: EntryChange,
     batches: RelayedBatches,
-}
-
-impl RelayState {
-    fn are_producers_moving(&self, now_ms: i64) -> bool {
-        (now_ms - self.changed_ms).abs() < MOVING_MS
-    }
 }
 
 impl Inner {
     /// Takes the route for the leader epoch that is about to be applied.
     pub(crate) fn set_relay(&mut self, route: Option<RelayRoute>, epoch: LeaderEpoch, now_ms: i64) {
         let Some(relay) = &mut self.relay else {
-            let batches = RelayedBatches::default();
-            self.relay =
-                route.is_some().then(|| Box::new(RelayState { route, epoch, changed_ms: now_ms, batches }));
+            let (change, batches) = (EntryChange::at(now_ms), RelayedBatches::default());
+            self.relay = route.is_some().then(|| Box::new(RelayState { route, epoch, change, batches }));
             return;
         };
         if relay.epoch != epoch && (route.is_some() || relay.route.is_some()) {
-            relay.changed_ms = now_ms;
+            relay.change = EntryChange::at(now_ms);
         }
         (relay.route, relay.epoch) = (route, epoch);
     }

@@ -5,6 +5,7 @@ use ottla_protocol::generated::ErrorCode;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::records::BatchHeader;
 
+use super::Misdirected;
 use crate::partition::Partition;
 
 /// What a broker does with a client's batch.
@@ -36,15 +37,12 @@ impl Partition {
         self.lock().relay.as_ref()?.route.as_ref()?.leader
     }
 
-    /// Decides on a batch. `is_misdirected` says that the client's entry is another broker.
-    ///
-    /// Such a client is redirected only while producers are moving after a change. Later it is served, since it may have got this broker
-    /// from one that sees it in another zone, for example behind a load balancer, and would be sent back here.
+    /// Decides on a batch. A misdirected producer is redirected only for a limited time after a change of the entries.
     #[must_use]
-    pub fn admit(&self, header: &BatchHeader, is_misdirected: bool, now_ms: i64) -> Admission {
+    pub fn admit(&self, header: &BatchHeader, misdirected: Option<Misdirected>, now_ms: i64) -> Admission {
         let inner = &mut *self.lock();
-        let Some(relay) = &inner.relay else { return Admission::Local };
-        if is_misdirected && relay.are_producers_moving(now_ms) {
+        let Some(relay) = &mut inner.relay else { return Admission::Local };
+        if misdirected.is_some_and(|client| relay.change.redirects(client, now_ms)) {
             inner.refused.note(header, now_ms);
             return Admission::Redirect;
         }

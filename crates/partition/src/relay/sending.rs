@@ -117,7 +117,7 @@ impl RelayedBatches {
 impl Inner {
     /// Whether an earlier batch of the same producer may still be on its way through an entry.
     pub(crate) fn may_overtake(&self, header: &BatchHeader, relaying: &Relaying<'_>, now_ms: i64) -> bool {
-        let is_moving = || self.relay.as_ref().is_some_and(|relay| relay.are_producers_moving(now_ms));
+        let is_moving = || self.relay.as_ref().is_some_and(|relay| relay.change.is_recent(now_ms));
         header.base_sequence > 0
             && (relaying.follows_unconfirmed || is_moving())
             && !planted(Bug::ForwardedBatchOvertaken)

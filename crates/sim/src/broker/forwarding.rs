@@ -14,7 +14,7 @@ use ottla_cluster::zones::{RelayRoute, entry};
 use ottla_partition::append::{Acks, Appended};
 use ottla_partition::relay::cache::whole_batch;
 use ottla_partition::relay::gatherer::Placed;
-use ottla_partition::relay::{Admission, Location, RelayObject, Relaying, Transport};
+use ottla_partition::relay::{Admission, Location, Misdirected, RelayObject, Relaying, Transport};
 use ottla_partition::transactions::VerificationGuard;
 use ottla_partition::{Partition, PartitionError};
 use ottla_protocol::generated::ErrorCode;
@@ -109,7 +109,10 @@ impl Process {
             return Some(request);
         };
         let header = BatchHeader::parse(&batch).expect("clients send batches");
-        let forward = match partition.admit(&header, entry != self.id, self.wall_ms(env)) {
+        // Every connection counts as older than the last change, which causes the most redirects.
+        let connection_id = u64::from(from) << 32 | env.connection_of(from);
+        let misdirected = (entry != self.id).then_some(Misdirected { connection_id, connected_ms: 0 });
+        let forward = match partition.admit(&header, misdirected, self.wall_ms(env)) {
             Admission::Local => return Some(request),
             Admission::Forward(forward) => forward,
             Admission::Redirect => {

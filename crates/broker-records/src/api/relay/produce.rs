@@ -12,7 +12,9 @@ use ottla_cluster::zones::entry;
 use ottla_partition::Partition;
 use ottla_partition::relay::cache::{batch_range, whole_batch};
 use ottla_partition::relay::gatherer::Placed;
-use ottla_partition::relay::{Admission, Forward, Gather, Location, RelayObject, Relaying, Transport};
+use ottla_partition::relay::{
+    Admission, Forward, Gather, Location, Misdirected, RelayObject, Relaying, Transport,
+};
 use ottla_partition::wait::ReadyList;
 use ottla_protocol::generated::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceData,
@@ -81,10 +83,13 @@ pub(crate) fn forward(call: &Call, image: &MetadataImage, request: &mut ProduceR
             else {
                 return true;
             };
-            let is_misdirected = may_redirect && entry(image, data.index, known, &zone) != me;
+            let misdirected = (may_redirect && entry(image, data.index, known, &zone) != me).then(|| {
+                let age = connection.connected_at().elapsed().unwrap_or_default();
+                Misdirected { connection_id: connection.id(), connected_ms: now_ms - age.as_millis() as i64 }
+            });
             let header =
                 data.records.as_bytes().and_then(|it| BatchHeader::parse(it).ok()).unwrap_or_default();
-            let admission = partition.admit(&header, is_misdirected, now_ms);
+            let admission = partition.admit(&header, misdirected, now_ms);
             let taken = Taken { topic_name: topic_name.clone(), partition: partition.clone(), header };
             match admission {
                 Admission::Local => return true,
