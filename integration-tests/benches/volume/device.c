@@ -180,5 +180,7 @@ int main(int argc, char **argv) {
     if (mount("volume", argv[1], "fuse", 0, options) < 0) err(1, "cannot mount %s", argv[1]);
     // The caller continues once the file is mounted.
     if (daemon(false, true) < 0) err(1, "cannot fork");
+    // On a virtual machine, the first use of a page can take so long that the model would fall behind its bandwidth.
+    if (madvise(contents, size_bytes, MADV_POPULATE_WRITE) < 0) err(1, "cannot allocate the volume");
     serve();
 }

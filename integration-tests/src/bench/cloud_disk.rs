@@ -188,7 +188,10 @@ impl Trial {
     fn start(load: Load, is_quick: bool, start_servers: impl FnOnce(&[Volume]) -> Servers) -> Trial {
         let model = load.model.slower(load.nodes.into());
         let read_ahead_kib = if load.work == Work::ReadAhead { 4096 } else { 128 };
-        let volumes: Vec<_> = (0..load.nodes).map(|_| Volume::mount(model, read_ahead_kib)).collect();
+        // The producers offer at most twice the bandwidth, and a fifth of the volume stays free.
+        let size_mib = model.mib_per_s * (load.warm_up_ms + load.length_ms) as u32 / 1000 * 5 / 2;
+        let volumes: Vec<_> =
+            (0..load.nodes).map(|_| Volume::mount(model, size_mib, read_ahead_kib)).collect();
         let servers = start_servers(&volumes);
         let time = |ms| Duration::from_millis(if is_quick { ms / 10 } else { ms });
         let trial =

@@ -9,9 +9,6 @@ use tempfile::TempDir;
 
 use crate::{clients, work_directory};
 
-/// Only the blocks that are written use memory.
-const SIZE_MIB: u32 = 12 << 10;
-
 /// The performance of a volume.
 #[derive(Clone, Copy)]
 pub struct Model {
@@ -50,10 +47,11 @@ impl Volume {
         ["/dev/fuse", "/dev/loop-control"].into_iter().find(|device| !Path::new(device).exists())
     }
 
-    pub fn mount(model: Model, read_ahead_kib: u32) -> Volume {
+    /// The whole volume is allocated in memory at once.
+    pub fn mount(model: Model, size_mib: u32, read_ahead_kib: u32) -> Volume {
         let home = TempDir::with_prefix_in("volume-", work_directory()).expect("a temporary directory");
         let mut command = Command::new(clients::root().join("integration-tests/benches/volume/mount.sh"));
-        let numbers = [read_ahead_kib, SIZE_MIB, model.latency_us, model.iops, model.mib_per_s];
+        let numbers = [read_ahead_kib, size_mib, model.latency_us, model.iops, model.mib_per_s];
         command.arg(home.path()).args(numbers.map(|number| number.to_string()));
         // In its own process group, the script survives Ctrl-C and removes the volume.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
