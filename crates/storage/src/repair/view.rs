@@ -57,7 +57,7 @@ pub struct DamagedPart {
     pub until: Option<Offset>,
     /// The leader epoch of the intact batch before it; -1 if there is none in the segment.
     pub epoch_before: LeaderEpoch,
-    /// The header of its first batch, if that is in its place and only fails its checksum.
+    /// The header of its first batch, if that is in its place, possibly behind a gap, and only fails its checksum.
     pub first: Option<BatchHeader>,
     /// The header of the intact batch behind it, if there is one in the segment.
     pub following: Option<BatchHeader>,
@@ -372,8 +372,8 @@ impl<'a> Walk<'a> {
     /// Continues at the next intact batch, and returns what lies before it.
     fn pass_over(&mut self, flaw: Flaw) -> io::Result<DamagedPart> {
         let Boundary { position: start, expected: from } = self.at;
-        let first =
-            self.scanner.header_at(start)?.filter(|it| flaw.is_checksum_wrong && it.base_offset == from);
+        let first = self.scanner.header_at(start)?;
+        let first = first.filter(|it| flaw.is_checksum_wrong && self.view.is_in_place(it, from));
         let found = self.next_intact(flaw.batches)?;
         let end = found.as_ref().map_or(self.view.segment.size_bytes, |(position, _)| *position);
         self.following = found.map(|(_, header)| header);

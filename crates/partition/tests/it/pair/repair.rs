@@ -420,3 +420,26 @@ fn a_replica_that_is_compacted_further_repairs_another() {
     assert!(one.repair(&[&two]));
     assert!(one.segments() == compacted && scrub(&one).is_empty());
 }
+
+#[test]
+fn a_damaged_batch_between_two_gaps_is_repaired_by_a_replica_whose_next_batch_is_damaged() {
+    const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
+    let [one, two] = [1, 2].map(|id| Node::on(id, FaultyFiles::new(), config(true)));
+    one.lead(3, 0, &[1], 1);
+    (0..5).for_each(|_| _ = one.append(2));
+    one.partition.flush_now();
+    let intact = one.segments();
+    let batch_bytes = intact.len() / 5;
+    // Compaction has removed the second and the fourth batch from the other replica.
+    let compacted = Vec::from_iter(intact.chunks(batch_bytes).step_by(2).flatten().copied());
+    two.files.create_dir_all("/data/t-0".as_ref()).unwrap();
+    write_atomically(&two.files, SEGMENT.as_ref(), &compacted).unwrap();
+    two.follow(1, 3);
+    two.partition.read_for_repair(Offset(0), NOW).expect("the log opens");
+    one.files.rot(SEGMENT.as_ref(), 3 * batch_bytes as u64 + 70, 1).unwrap();
+    two.files.rot(SEGMENT.as_ref(), batch_bytes as u64 + 70, 1).unwrap();
+    assert_eq!([scrub(&one), scrub(&two)], [[6], [2]]);
+    assert!(two.repair(&[&one]) && one.repair(&[&two]));
+    let repaired = [&intact[..3 * batch_bytes], &intact[4 * batch_bytes..]].concat();
+    assert!(one.segments() == repaired && two.segments() == repaired);
+}
