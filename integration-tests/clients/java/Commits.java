@@ -34,6 +34,8 @@ final class Commits {
         void transact() {
             producer.beginTransaction();
             partitions.forEach(to -> producer.send(new ProducerRecord<>(to.topic(), to.partition(), null, VALUE)));
+            // Otherwise the client may send the commit before the records if its sender thread is preempted, which brokers refuse.
+            producer.flush();
             producer.commitTransaction();
         }
     }
