@@ -137,18 +137,18 @@ const ALL: &[(Shows, &[(Planted, u64)])] = &[
             (Cluster(cluster::Bug::RemovedUnconfirmed), 0),
             (Cluster(cluster::Bug::FailedUploadCommitted), 4),
             (Cluster(cluster::Bug::UploadNotFenced), 2),
-            (Cluster(cluster::Bug::SweepTakesPending), 2),
+            (Cluster(cluster::Bug::SweepTakesPending), 29),
         ],
     ),
     (|it| it.tiering || it.deletion, &[(Storage(storage::Bug::RemovedWithoutSnapshot), 388)]),
-    (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 111)]),
+    (|it| it.tiering && !it.deletion, &[(Cluster(cluster::Bug::BucketIgnored), 188)]),
     (|it| it.tiering && it.transactions, &[(Cluster(cluster::Bug::CrossingAbortsForgotten), 0)]),
     (
         |it| it.tiering && it.accident,
         &[
             (Cluster(cluster::Bug::LaterMarkAccepted), 0),
             (Cluster(cluster::Bug::CloneDoesNotWait), 7),
-            (Cluster(cluster::Bug::SweepIgnoresClaim), 66),
+            (Cluster(cluster::Bug::SweepIgnoresClaim), 67),
         ],
     ),
 ];
