@@ -19,7 +19,6 @@ SIMULATION = --locked --profile sim --quiet -p ottla-sim --features planted-bugs
 CLIPPY = cargo clippy --locked --quiet --workspace --all-targets --features ottla-integration-tests/libraries,ottla-sim/planted-bugs
 # What `make test-all` runs. CONTRIBUTING.md says what each tier needs.
 TIERS ?= test test-clients test-upgrade test-deep test-network test-crates test-packages test-deployment test-ecosystem
-SEEDS ?= 2000
 BUILT = "$$(scripts/lib/target-directory)/debug"
 TRANSCRIPTS = python3 scripts/test/transcripts.py "$${OTTLA_BIN:-$$(scripts/lib/target-directory)/debug}" README.md docs/start/tutorial.md
 
@@ -224,7 +223,7 @@ last-release: tools
 
 test-simulation: tools
 	$(TIMED) "build of the simulation" 5 cargo build $(SIMULATION)
-	$(TIMED) "$(SEEDS) seeds" 30 cargo run $(SIMULATION) -- --seeds $(SEEDS)
+	$(TIMED) "2000 seeds" 30 cargo run $(SIMULATION) -- --seeds 2000
 	$(TIMED) "planted bugs" 2 cargo run $(SIMULATION) -- --bugs
 
 # The part of `make check` that needs only compilers.
